@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from redrive.ledger.criteria import DeliveryFilter
+
 from redrive import Redrive
 from redrive.domain.delivery import Disposition
-from redrive.ledger.criteria import DeliveryFilter
 
 
 def pages(app: Redrive, destination: str) -> dict[str, str]:

@@ -17,7 +17,7 @@ DRIVERS = ["sqlalchemy", "aiosqlite", "psycopg", "psycopg2", "asyncpg", "greenle
 CLIENTS = ["httptools", "uvloop", "aiohttp", "httpx", "requests", "urllib3", "http.client", "urllib.request"]
 HEAVY = ["cryptography", "jsonschema", "tzdata", "pytest", "hypothesis", "opentelemetry"]
 NEVER = [*CLI, *WEB, *BROKERS, *DRIVERS, *CLIENTS, *HEAVY]
-ENGINE = ["redrive.app", "redrive.producer", "redrive.running", "redrive.worker", "redrive.queues"]
+ENGINE = ["redrive.app", "redrive.producer", "redrive.runtime", "redrive.worker", "redrive.queues"]
 LEDGERS = ["redrive.ledger.sqlite", "redrive.ledger.postgres"]
 
 # What is done in the fresh interpreter -> what may not have been loaded by it. Until an application names

@@ -9,14 +9,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from redrive import _compat as _compat
+
 if TYPE_CHECKING:
     from redrive.app import Redrive
     from redrive.domain.breaker import BreakerRules
     from redrive.domain.identity import UNIQUE
     from redrive.domain.policy import Jitter, OnUnknown, Policy
     from redrive.domain.signals import NoOp, Permanent, Retry, Signal, Unknown
-    from redrive.due import Rest
-    from redrive.enqueue import JobSpec
     from redrive.errors import (
         ConfigError,
         Conflict,
@@ -41,8 +41,10 @@ if TYPE_CHECKING:
         Unauthenticated,
         UnknownHandler,
     )
-    from redrive.ledger.retention import RetentionRules
-    from redrive.results import Job, Publication
+    from redrive.ledger.tables.retention import RetentionRules
+    from redrive.producer.job_spec import JobSpec
+    from redrive.producer.results import Job, Publication
+    from redrive.runtime.backlog import Rest
     from redrive.webhooks.destinations import Destination
     from redrive.webhooks.guard import AddressPolicy
     from redrive.webhooks.handler import Sent
@@ -60,13 +62,13 @@ _HOMES = {
     "redrive.domain.identity": "UNIQUE",
     "redrive.domain.policy": "Jitter OnUnknown Policy",
     "redrive.domain.signals": "NoOp Permanent Retry Signal Unknown",
-    "redrive.due": "Rest",
-    "redrive.enqueue": "JobSpec",
+    "redrive.runtime.backlog": "Rest",
+    "redrive.producer.job_spec": "JobSpec",
     "redrive.errors": "ConfigError Conflict EnvironmentMismatch Forbidden ForbiddenAddress InvalidInput LedgerBusy"
     " LedgerCorrupt LedgerError LedgerFull LedgerReadOnly LedgerUnavailable LedgerVersion MaybeDone NotALedger NotFound"
     " PayloadInvalid PayloadTooLarge RedriveError TooMuchWaiting Unauthenticated UnknownHandler",
-    "redrive.ledger.retention": "RetentionRules",
-    "redrive.results": "Job Publication",
+    "redrive.ledger.tables.retention": "RetentionRules",
+    "redrive.producer.results": "Job Publication",
     "redrive.webhooks.destinations": "Destination",
     "redrive.webhooks.guard": "AddressPolicy",
     "redrive.webhooks.handler": "Sent",
@@ -132,11 +134,13 @@ __all__ = [
 
 
 def __getattr__(name: str) -> object:
+    from importlib import import_module
+
+    if f"redrive.{name}" in _compat.MOVED:
+        return import_module(f"redrive.{name}")
     home = _HOME.get(name)
     if home is None:
         raise AttributeError(f"module 'redrive' has no attribute {name!r}")
-    from importlib import import_module
-
     value = getattr(import_module(home), name)
     globals()[name] = value
     return value

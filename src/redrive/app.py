@@ -7,31 +7,31 @@ from collections.abc import Callable, Iterable, Mapping
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
+from redrive.config.limits import configured
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.enqueue import JobSpec
-from redrive.handlers import HandlerRegistry
 from redrive.ledger.base import Publish
-from redrive.ledger.retention import RetentionRules
-from redrive.limits import configured
-from redrive.producer import MIB
-from redrive.results import Job, Publication
+from redrive.ledger.tables.retention import RetentionRules
+from redrive.producer.job_spec import JobSpec
+from redrive.producer.producer import MIB
+from redrive.producer.results import Job, Publication
+from redrive.runtime.registry import HandlerRegistry
 from redrive.worker.context import Context
 from redrive.worker.settings import WorkerSettings
 
 if TYPE_CHECKING:
-    from redrive.cleaning import Cleaning
+    from redrive.auth.tokens import Tokens
     from redrive.cleanup.policy import RetentionPolicy
     from redrive.cleanup.sweeps import Sweeps
     from redrive.domain.gates import Gate, Limit
     from redrive.domain.schedule import Schedule
-    from redrive.due import Rest
     from redrive.operations.audit import Audit
-    from redrive.operations.desk import Operations
     from redrive.operations.limits import Limits
-    from redrive.operations.tokens import Tokens
-    from redrive.recovery.letters import Letters
+    from redrive.operations.operator_api import Operations
+    from redrive.recovery.dead_letters import Letters
     from redrive.recovery.plans import Plans
     from redrive.recovery.releases import Releases
+    from redrive.runtime.backlog import Rest
+    from redrive.runtime.sweep_handlers import Cleaning
     from redrive.scheduling.schedules import Schedules
     from redrive.webhooks.catalog import Catalog
     from redrive.webhooks.destinations import Destinations
@@ -150,7 +150,7 @@ class Redrive(HandlerRegistry):
     @property
     def operations(self) -> Operations:
         """What an operator asks and does: search, show, timeline, cancel, counts, status, verify."""
-        from redrive.operations.desk import Operations
+        from redrive.operations.operator_api import Operations
 
         return Operations(self.ledger)
 
@@ -173,7 +173,7 @@ class Redrive(HandlerRegistry):
     @property
     def tokens(self) -> Tokens:
         """Who may use the console and the API: create, list, revoke."""
-        from redrive.operations.tokens import Tokens
+        from redrive.auth.tokens import Tokens
 
         return Tokens(self.ledger)
 
@@ -201,7 +201,7 @@ class Redrive(HandlerRegistry):
     @property
     def letters(self) -> Letters:
         """Dead letters that are not to come back as they are: discarding and correcting them."""
-        from redrive.recovery.letters import Letters
+        from redrive.recovery.dead_letters import Letters
 
         return Letters(self.ledger, self.correction)
 
@@ -209,7 +209,7 @@ class Redrive(HandlerRegistry):
     def cleaning(self) -> Cleaning:
         """The retention policies of this application."""
         if self._cleaning is None:
-            from redrive.cleaning import Cleaning
+            from redrive.runtime.sweep_handlers import Cleaning
 
             self._cleaning = Cleaning(self)
         return self._cleaning
@@ -230,7 +230,7 @@ class Redrive(HandlerRegistry):
         A ``burst`` ends once nothing is due and nothing runs here, and that for ``linger`` (seconds, or as ``30s``);
         work that waits for a later time does not keep it. It returns when the next is due; otherwise None is returned.
         """
-        from redrive.running import run
+        from redrive.runtime.runner import run
 
         return run(self, until_idle=until_idle, burst=burst, linger=linger)
 
@@ -243,6 +243,6 @@ class Redrive(HandlerRegistry):
         stop: asyncio.Event | None = None,
     ) -> Rest | None:
         """As :meth:`run`, in the caller's event loop; set ``stop`` to drain and return. Installs no signal handlers."""
-        from redrive.running import work
+        from redrive.runtime.runner import work
 
         return await work(self, until_idle=until_idle, burst=burst, linger=linger, stop=stop)

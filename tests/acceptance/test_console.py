@@ -15,6 +15,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redrive.ledger.filters import DeadFilter
+from redrive.recovery.survey import Selection
 from starlette.applications import Starlette
 from starlette.routing import Mount
 from starlette.testclient import TestClient
@@ -31,9 +33,7 @@ from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown
 from redrive.domain.units import DAY
 from redrive.errors import LedgerUnavailable
-from redrive.ledger.filters import DeadFilter
 from redrive.recovery.plans import Plans
-from redrive.recovery.survey import Selection
 from redrive.webhooks.settings import SigningSecret
 
 RAISED = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)

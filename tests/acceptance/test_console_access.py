@@ -12,6 +12,10 @@ from types import SimpleNamespace
 
 import pytest
 from fastapi import FastAPI
+from redrive.console.site import ACTIONS, PAGES
+from redrive.ledger.filters import DeadFilter
+from redrive.operations.refusals import Refusals
+from redrive.recovery.survey import Selection
 from starlette.requests import Request
 from starlette.testclient import TestClient
 from tests.acceptance.api_rig import Desk
@@ -20,13 +24,9 @@ from tests.acceptance.test_console import form, link, press, text, words
 
 from redrive import JobSpec, Policy
 from redrive.console import Console
-from redrive.console.site import ACTIONS, PAGES
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Outcome
-from redrive.ledger.filters import DeadFilter
-from redrive.operations.refusals import Refusals
-from redrive.recovery.survey import Selection
 
 
 @pytest.fixture

@@ -13,6 +13,7 @@ import psycopg
 import pytest
 from benchmarks import growth_fill
 from benchmarks.console_pages import pages
+from redrive.recovery.survey import Selection
 from starlette.testclient import TestClient
 from tests.services.postgres import PostgresServer
 
@@ -23,7 +24,6 @@ from redrive.domain.schedule import DueDecision
 from redrive.ledger import schedules
 from redrive.ledger.tx import Tx
 from redrive.recovery.plans import Pacing
-from redrive.recovery.survey import Selection
 
 FEW, MANY, DEAD = 12_000, 36_000, 200
 """More than any page looks at, and three times as many."""

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redrive.worker.solo import spec_of
 from tests.acceptance.engine_support import DEADLINE_S
 from tests.acceptance.fleet_support import execute
 from tests.services import python
@@ -27,7 +28,6 @@ from redrive.queues.database import DatabaseMechanism
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Job, Maintenance
 from redrive.worker.settings import WorkerSettings
-from redrive.worker.solo import spec_of
 
 TASKS = """
 import asyncio, os, signal

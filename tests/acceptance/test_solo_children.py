@@ -13,13 +13,13 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from redrive.worker.quiet import PAUSE_S, Quiet
+from redrive.worker.solo import USELESS, SoloChildren, spec_of
 from tests.acceptance.engine_support import DEADLINE_S
 from tests.services.threads import no_new_threads
 
 from redrive.errors import ConfigError
 from redrive.worker import solo
-from redrive.worker.quiet import PAUSE_S, Quiet
-from redrive.worker.solo import USELESS, SoloChildren, spec_of
 
 HEAD = """
 import os, sys, time

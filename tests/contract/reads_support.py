@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redrive.ledger.entries import State
 from tests.contract.sqlite_files import new_ledger
 
 from redrive.domain import identity
@@ -23,7 +24,6 @@ from redrive.domain.ports import Wants
 from redrive.domain.units import HOUR, SECOND
 from redrive.ledger import registry
 from redrive.ledger.base import Accept, Publish
-from redrive.ledger.entries import State
 from redrive.ledger.opening import create, open_ledger
 from redrive.ledger.sqlite import reserve
 from redrive.ledger.sqlite.fair import Turns

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
+from redrive.ledger.redrives import RedriveView
+from redrive.ledger.verify import verify
+from redrive.recovery.survey import Selection
 from tests.contract.reads_support import OK, REFUSED, Desk
 
 from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
-from redrive.ledger.redrives import RedriveView
-from redrive.ledger.verify import verify
 from redrive.recovery.plans import Pacing, Plans
 from redrive.recovery.releases import Releases
-from redrive.recovery.survey import Selection
 
 FAST = Pacing(rate=Rate(1_000_000, 1_000_000), canary=0)
 

@@ -6,6 +6,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from redrive.ledger.filters import AuditFilter, DeadFilter, DeliveryFilter
+from redrive.operations.desk import Operations
+from redrive.operations.tokens import LINK, SESSION, Tokens
+from redrive.recovery.survey import Selection
 from tests.contract.reads_support import LEDGERS, REFUSED, Desk, opened, place
 
 from redrive.domain.actor import Actor, Role
@@ -14,14 +18,10 @@ from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.units import HOUR
 from redrive.errors import Forbidden, InvalidInput, NotFound, Unauthenticated
-from redrive.ledger.filters import AuditFilter, DeadFilter, DeliveryFilter
 from redrive.operations.audit import Audit
-from redrive.operations.desk import Operations
 from redrive.operations.pausing import Pausing
-from redrive.operations.tokens import LINK, SESSION, Tokens
 from redrive.recovery.plans import Plans
 from redrive.recovery.releases import Releases
-from redrive.recovery.survey import Selection
 
 
 @pytest.fixture(params=LEDGERS)

@@ -14,6 +14,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redrive.ledger.audit import GENESIS, append_audit, audit_digest
+from redrive.ledger.chain import Checkpoint, Damage, read_checkpoints
 from tests.acceptance.cli_rig import receiver
 from tests.contract.reads_support import LEDGERS, OK, Desk, opened, place
 
@@ -24,8 +26,6 @@ from redrive.domain.identity import to_text
 from redrive.domain.policy import WEBHOOKS
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import EnvironmentMismatch, InvalidInput, RedriveError
-from redrive.ledger.audit import GENESIS, append_audit, audit_digest
-from redrive.ledger.chain import Checkpoint, Damage, read_checkpoints
 from redrive.ledger.records import span
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redrive.ledger.report import KEPT_US
 from tests.contract.fair_support import JOB, LASTING, Line
 from tests.contract.reads_support import BUSY, LEDGERS, OK, SECOND, START, opened, place
 
@@ -22,7 +23,6 @@ from redrive.domain.units import DAY, HOUR, MINUTE
 from redrive.domain.worker_report import DestinationTally, TenantTally, WorkerReport
 from redrive.ledger import gate_upkeep
 from redrive.ledger import gates as stored
-from redrive.ledger.report import KEPT_US
 from redrive.worker.tally import Tally
 
 RULES = BreakerRules(volume=10, open_us=30 * SECOND, open_most_us=100 * SECOND)

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
+from redrive.ledger.verify import verify
 from tests.contract.fair_support import JOB, Line, destinations, tenants
 from tests.contract.reads_support import BUSY, LEDGERS, SECOND, START, opened, place
 
@@ -18,7 +19,6 @@ from redrive.domain.gates import GateKind
 from redrive.domain.policy import Policy
 from redrive.domain.ports import Wants
 from redrive.domain.units import MINUTE
-from redrive.ledger.verify import verify
 from redrive.worker.lanes import Lanes
 
 

@@ -8,6 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redrive.ledger.filters import DeadFilter
+from redrive.recovery.survey import Selection
 from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, Desk, opened, place
 from tests.contract.redrive_support import attempt_all, bury, of, released, stepped
 
@@ -18,10 +20,8 @@ from redrive.doctor.rules import ADVICE, Rule
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import HOUR, SECOND
-from redrive.ledger.filters import DeadFilter
 from redrive.recovery.plans import Plans
 from redrive.recovery.releases import Releases
-from redrive.recovery.survey import Selection
 
 QUICK = Policy(max_attempts=2, base=1000, cap=1000)
 

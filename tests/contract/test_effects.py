@@ -8,6 +8,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redrive.ledger.effects import effect_of
+from redrive.ledger.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.verify import verify
+from redrive.operations.desk import Operations
+from redrive.recovery.survey import Selection
 from tests.contract.reads_support import BUSY, LEDGERS, POLICY, REFUSED, UNSURE, Churn, Desk, opened, place
 from tests.contract.redrive_support import released, sound, stepped
 
@@ -19,15 +24,10 @@ from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown
 from redrive.domain.units import HOUR, SECOND
 from redrive.ledger import deaths, doubts, search, timeline
-from redrive.ledger.effects import effect_of
-from redrive.ledger.filters import DeadFilter, DeliveryFilter
 from redrive.ledger.records import Count
-from redrive.ledger.verify import verify
-from redrive.operations.desk import Operations
 from redrive.operations.pausing import Pausing
 from redrive.recovery.plans import Plans
 from redrive.recovery.releases import Releases
-from redrive.recovery.survey import Selection
 
 RAISED = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR, error="KeyError")
 FAILED = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_5XX, status=500)

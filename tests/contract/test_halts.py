@@ -13,6 +13,14 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from redrive.ledger.close import close_held
+from redrive.ledger.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.purge import purge
+from redrive.ledger.redrives import RedriveView
+from redrive.ledger.retention import RetentionRules
+from redrive.operations.desk import Operations
+from redrive.recovery.letters import Letters
+from redrive.recovery.survey import Selection
 from tests.contract.reads_support import (
     BUSY,
     LEDGERS,
@@ -38,18 +46,10 @@ from redrive.domain.release import State
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.why import Insight
-from redrive.ledger.close import close_held
-from redrive.ledger.filters import DeadFilter, DeliveryFilter
-from redrive.ledger.purge import purge
-from redrive.ledger.redrives import RedriveView
-from redrive.ledger.retention import RetentionRules
 from redrive.ledger.tx import Tx
-from redrive.operations.desk import Operations
 from redrive.operations.pausing import Pausing
-from redrive.recovery.letters import Letters
 from redrive.recovery.plans import Pacing, Plans
 from redrive.recovery.releases import Releases
-from redrive.recovery.survey import Selection
 from redrive.webhooks.disabling import Disabling
 
 pytestmark = pytest.mark.promise("redrive-halt-means-halt")

@@ -13,6 +13,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redrive.ledger.gates import GateView
+from redrive.ledger.verify import verify
 from tests.contract.fair_support import JOB, LEASE, Line
 from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, SECOND, START, Desk, opened, place
 
@@ -22,9 +24,7 @@ from redrive.domain.ports import Wants
 from redrive.domain.units import MINUTE
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger import gates, registry
-from redrive.ledger.gates import GateView
 from redrive.ledger.opening import open_ledger
-from redrive.ledger.verify import verify
 from redrive.operations.limits import Limits
 
 ALL = Gate(GateKind.ALL)

@@ -10,6 +10,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redrive.ledger.purge import purge
+from redrive.ledger.retention import RetentionRules
+from redrive.ledger.status import status
+from redrive.recovery.survey import Selection
 from tests.contract.reads_support import (
     BUSY,
     LEDGERS,
@@ -34,14 +38,10 @@ from redrive.errors import PayloadTooLarge
 from redrive.insight.metrics import exposition
 from redrive.ledger import counters, gauges, registry, schedules
 from redrive.ledger.base import Accept
-from redrive.ledger.purge import purge
-from redrive.ledger.retention import RetentionRules
-from redrive.ledger.status import status
 from redrive.operations.limits import Limits
 from redrive.operations.pausing import Pausing
 from redrive.recovery.plans import Pacing, Plans
 from redrive.recovery.releases import Releases
-from redrive.recovery.survey import Selection
 from redrive.worker.counts import Counts
 
 RULES = BreakerRules()

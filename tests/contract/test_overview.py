@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from redrive.ledger.registry import DestinationRow
+from redrive.operations.desk import Operations
 from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, UNSURE, Desk, opened, place
 
 from redrive.domain.gates import Gate, GateKind
@@ -15,8 +17,6 @@ from redrive.insight.overview import Overview
 from redrive.insight.situation import Cause, Does, Situation
 from redrive.ledger import registry
 from redrive.ledger.records import Count
-from redrive.ledger.registry import DestinationRow
-from redrive.operations.desk import Operations
 from redrive.operations.pausing import Pausing
 
 MINUTE = 60 * SECOND

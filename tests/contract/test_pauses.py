@@ -12,6 +12,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redrive.ledger.gate_upkeep import clean_up
+from redrive.ledger.status import status
+from redrive.ledger.verify import verify
 from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, START, Desk, place
 
 from redrive.domain.delivery import Disposition, Hold
@@ -21,12 +24,9 @@ from redrive.domain.ports import Wants
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger import pauses, registry, timeline
-from redrive.ledger.gate_upkeep import clean_up
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.records import PauseView, TimelineEntry
-from redrive.ledger.status import status
 from redrive.ledger.tx import Tx
-from redrive.ledger.verify import verify
 from redrive.operations.pausing import Pausing
 
 TENANT, OTHER = Gate(GateKind.TENANT, "acme"), Gate(GateKind.TENANT, "other")

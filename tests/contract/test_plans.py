@@ -10,6 +10,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redrive.ledger.audit import append_audit
+from redrive.ledger.filters import DeadFilter
+from redrive.operations.desk import Operations
+from redrive.recovery.survey import Selection
 from tests.contract.reads_support import LEDGERS, POLICY, REFUSED, SEEN, UNSURE, Desk, opened, place
 from tests.contract.redrive_support import FAST, bury, of, printed, released, stepped
 
@@ -22,15 +26,11 @@ from redrive.domain.release import State
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.insight.why import Insight
-from redrive.ledger.audit import append_audit
-from redrive.ledger.filters import DeadFilter
 from redrive.ledger.statements import sql
-from redrive.operations.desk import Operations
 from redrive.operations.pausing import Pausing
 from redrive.recovery.access import sees_redrive
 from redrive.recovery.plans import Difference, Plans
 from redrive.recovery.releases import Releases
-from redrive.recovery.survey import Selection
 from redrive.webhooks.probe import TESTED
 
 

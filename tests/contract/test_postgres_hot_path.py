@@ -12,6 +12,7 @@ from typing import Any
 
 import psycopg
 import pytest
+from redrive.ledger.postgres.orders import PendingOrder
 from tests.contract.harness import JOB, LEASE, RETRYABLE, work
 from tests.contract.reads_support import Desk
 from tests.services.threads import no_new_threads
@@ -30,7 +31,6 @@ from redrive.ledger.postgres.coalesce import Coalescer
 from redrive.ledger.postgres.connect import PostgresUrl, connect
 from redrive.ledger.postgres.ledger import PostgresLedger
 from redrive.ledger.postgres.listen import Listener
-from redrive.ledger.postgres.orders import PendingOrder
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.tx import Tx
 

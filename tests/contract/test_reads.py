@@ -14,6 +14,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redrive.ledger.schema import compiled
+from redrive.ledger.search import DeadFilter, DeliveryFilter
+from redrive.ledger.verify import repair_clock
+from redrive.operations.desk import Operations
 from tests.contract.reads_support import (
     BUSY,
     LEDGERS,
@@ -45,12 +49,8 @@ from redrive.ledger.records import (
     iso,
     span,
 )
-from redrive.ledger.schema import compiled
-from redrive.ledger.search import DeadFilter, DeliveryFilter
 from redrive.ledger.sqlite.statements import sql as sqlite_text
 from redrive.ledger.statements import sql
-from redrive.ledger.verify import repair_clock
-from redrive.operations.desk import Operations
 
 T0 = "2027-01-15T08:00:00.000000Z"
 

@@ -17,6 +17,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redrive.ledger.purge import purge
+from redrive.ledger.repair import repair_clock
+from redrive.ledger.retention import Purged, RetentionRules
+from redrive.ledger.verify import verify
+from redrive.operations.desk import Operations
 from tests.contract.harness import NO_OP
 from tests.contract.reads_support import BUSY, LEDGERS, OK, REFUSED, SEEN, UNSURE, Churn, Desk, opened, place
 from tests.services import python
@@ -33,12 +38,7 @@ from redrive.ledger.base import Accept
 from redrive.ledger.maintenance import take_turn
 from redrive.ledger.opening import create, open_ledger
 from redrive.ledger.postgres.tx import PsycopgTx
-from redrive.ledger.purge import purge
-from redrive.ledger.repair import repair_clock
-from redrive.ledger.retention import Purged, RetentionRules
 from redrive.ledger.statements import sql
-from redrive.ledger.verify import verify
-from redrive.operations.desk import Operations
 
 ROOT = Path(__file__).parents[2]
 RELEASE_0_1_0 = ROOT / "tests" / "compatibility" / "0.1.0" / "sqlite.sql"

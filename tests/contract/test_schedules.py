@@ -12,6 +12,11 @@ from itertools import takewhile
 from typing import Any
 
 import pytest
+from redrive.ledger.purge import purge
+from redrive.ledger.repair import repair_clock
+from redrive.ledger.retention import RetentionRules
+from redrive.ledger.schedules import next_at
+from redrive.ledger.verify import verify
 from tests.contract.reads_support import LEDGERS, OK, POLICY, REFUSED, Desk, place
 
 from redrive.domain.actor import Actor, Role
@@ -23,12 +28,7 @@ from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, EnvironmentMismatch, Forbidden, InvalidInput, NotFound
 from redrive.ledger import gauges
 from redrive.ledger.opening import open_ledger
-from redrive.ledger.purge import purge
-from redrive.ledger.repair import repair_clock
-from redrive.ledger.retention import RetentionRules
-from redrive.ledger.schedules import next_at
 from redrive.ledger.statements import texts
-from redrive.ledger.verify import verify
 from redrive.operations.pausing import Pausing
 from redrive.scheduling.definition import build
 from redrive.scheduling.scheduler import Scheduler

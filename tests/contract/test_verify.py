@@ -18,6 +18,8 @@ from typing import Any
 
 import psycopg
 import pytest
+from redrive.ledger.audit import GENESIS, append_audit, audit_digest
+from redrive.ledger.verify import Report, repair_clock, verify
 from tests.contract.reads_support import (
     BUSY,
     LEDGERS,
@@ -40,11 +42,9 @@ from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, InvalidInput, LedgerCorrupt
 from redrive.ledger import gates
 from redrive.ledger import verify as page
-from redrive.ledger.audit import GENESIS, append_audit, audit_digest
 from redrive.ledger.maintenance import take_turn
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.statements import sql
-from redrive.ledger.verify import Report, repair_clock, verify
 from redrive.operations.limits import Limits
 from redrive.recovery.plans import Pacing
 

@@ -9,6 +9,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from redrive.ledger.figures import Figures
+from redrive.ledger.load import Load, Meter
 from tests.contract.reads_support import (
     BUSY,
     LEDGERS,
@@ -32,8 +34,6 @@ from redrive.insight import capacity
 from redrive.insight.reasons import relative
 from redrive.insight.why import Because, Insight
 from redrive.ledger import fleet, gates, registry, status
-from redrive.ledger.figures import Figures
-from redrive.ledger.load import Load, Meter
 from redrive.ledger.records import NONE, Count
 
 MINUTE = 60 * SECOND

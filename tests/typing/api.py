@@ -10,6 +10,7 @@ from typing import assert_type
 from uuid import UUID
 
 import sqlalchemy as sa
+from redrive.recovery.survey import Selection
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
 from sqlalchemy.orm import Session
 
@@ -49,7 +50,6 @@ from redrive import (
 from redrive.client import Client
 from redrive.ledger.records import AttemptView, DeliveryView
 from redrive.receiver import DUPLICATE, Inbox, Message
-from redrive.recovery.survey import Selection
 from redrive.webhooks.signing import SignatureInvalid, verify
 
 assert_type(__version__, str)

@@ -9,6 +9,7 @@ from typing import assert_type
 from uuid import UUID
 
 import sqlalchemy as sa
+from redrive.running import Rest
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
 from sqlalchemy.orm import Session
 
@@ -33,7 +34,6 @@ from redrive import (
 from redrive.app import Job, JobSpec, Publication
 from redrive.errors import LedgerBusy, LedgerError
 from redrive.ledger.records import AttemptView, DeliveryView
-from redrive.running import Rest
 from redrive.webhooks.destinations import Destination
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.handler import Sent

@@ -6,10 +6,9 @@ import threading
 import time
 
 import pytest
-from tests.services.threads import no_new_threads
-
 from redrive.console.late import Late
 from redrive.daemon import DaemonExecutor
+from tests.services.threads import no_new_threads
 
 NO_THREAD = "can't start new thread"
 

@@ -18,7 +18,9 @@ from redrive import errors
 def test_every_name_comes_from_its_home() -> None:
     tree = ast.parse(Path(redrive.__file__).read_text(encoding="utf-8"))
     typed = {name.name for node in ast.walk(tree) if isinstance(node, ast.ImportFrom) for name in node.names}
-    assert typed - {"annotations", "TYPE_CHECKING", "import_module"} == set(redrive.__all__) - {"__version__"}
+    assert typed - {"annotations", "TYPE_CHECKING", "import_module", "_compat"} == set(redrive.__all__) - {
+        "__version__"
+    }
     for name in redrive.__all__:
         value = getattr(redrive, name)
         assert not inspect.isclass(value) or value.__name__ == name

@@ -5,4 +5,4 @@
 ``docs/openapi.json`` describes it, and docs/api.md says how to use it. It needs the extra ``redrive[console]``.
 """
 
-from redrive.api.site import Api as Api
+from redrive.api.application import Api as Api

@@ -7,9 +7,9 @@ import json
 from typing import Any, Final
 
 from redrive.api import errors
-from redrive.api.answers import Answers
 from redrive.api.requests import Shapes, schema_of
-from redrive.api.table import BELOW, Row, routes
+from redrive.api.responses import Answers
+from redrive.api.router import BELOW, Row, routes
 
 _WIDTH: Final = 140
 _ABOUT: Final = """What the command line does, over HTTP. Every request has a token: redrive token create.

@@ -8,12 +8,12 @@ from typing import Any, Final
 from redrive.api.settings import shapes
 from redrive.cleanup.sweeps import Due
 from redrive.doctor.diagnosis import Diagnosis
-from redrive.ledger.audit import AuditEntry
 from redrive.ledger.records import DeadLetterView, PauseView
-from redrive.ledger.redrives import RedriveView
-from redrive.operations.changes import Change
+from redrive.ledger.tables.audit import AuditEntry
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.operations.audit_descriptions import Change
+from redrive.recovery.preview import Survey
 from redrive.recovery.releases import Reason as Why
-from redrive.recovery.survey import Survey
 from redrive.webhooks.destinations import Destination
 from redrive.webhooks.probe import Tried
 

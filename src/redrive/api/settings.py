@@ -8,13 +8,13 @@ from dataclasses import fields, replace
 from functools import cache
 from typing import Annotated, Any, Final, get_type_hints
 
-from redrive.api.door import Caller
+from redrive.api.authorization import Caller
 from redrive.api.requests import Kind, Shape, Shapes, says
 from redrive.domain.actor import Actor
 from redrive.domain.policy import Policy
 from redrive.errors import ConfigError, Forbidden, InvalidInput
+from redrive.webhooks.privileged_settings import permit_settings
 from redrive.webhooks.settings import DestinationSettings
-from redrive.webhooks.trust import permit_settings
 
 _POLICY: Final = Shape(
     lambda value, where, caller: value,

@@ -19,7 +19,7 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.division import partitions
+from redrive.cleanup.custom_partitions import partitions
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Place, Rows, Scope, Value
 from redrive.cleanup.tables import PARTITION, SWEEP, add_partitions, admit_alone, own_time

@@ -12,11 +12,11 @@ from sqlalchemy.sql.elements import quoted_name
 from sqlalchemy.types import NullType
 
 from redrive.cleanup.columns import moment, quoted, split_name, table_of, types_of
+from redrive.cleanup.hold_check import Problem, try_hold
 from redrive.cleanup.policy import UNITS, RetentionPolicy
 from redrive.cleanup.references import ForeignKey, ForeignKeys, keeping_cases
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import check_installed, hold_version, statement
-from redrive.cleanup.trial import Problem, try_hold
 from redrive.domain.units import DAY
 from redrive.errors import ConfigError
 from redrive.ledger.records import Record

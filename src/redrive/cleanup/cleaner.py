@@ -19,8 +19,8 @@ from redrive.cleanup.target import PATIENT_MS, Target, Targets, error_summary, i
 from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Permanent, Postponed, Retry
 from redrive.errors import ConfigError
-from redrive.ledger import timeline
 from redrive.ledger.base import Ledger
+from redrive.ledger.queries import timeline
 from redrive.worker.context import Context
 
 LEAST: Final = 50

@@ -13,9 +13,9 @@ from redrive.cleanup.target import Target
 from redrive.domain import fairness
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.ledger.base import Ledger
-from redrive.ledger.clock import ledger_now
-from redrive.ledger.load import Meter
 from redrive.ledger.records import Record
+from redrive.ledger.statements import ledger_now
+from redrive.ledger.stats.load import Meter
 from redrive.ledger.tx import Tx
 
 

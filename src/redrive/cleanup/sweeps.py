@@ -11,16 +11,17 @@ from typing import Any
 
 import sqlalchemy as sa
 
-from redrive.cleanup import evidence, own
+from redrive.cleanup import ledger_retention as own
+from redrive.cleanup import report as evidence
 from redrive.cleanup.admission import CHUNK, Partition, Queue, admit, sweep_id
 from redrive.cleanup.batch import Result, first_statement
 from redrive.cleanup.check import Finding, look
 from redrive.cleanup.cleaner import Cleaner
-from redrive.cleanup.division import partitions
-from redrive.cleanup.evidence import Proof, Standing, SweepView, TenantView, row_of, view
+from redrive.cleanup.custom_partitions import partitions
 from redrive.cleanup.explain import explain
 from redrive.cleanup.forecast import Forecast, forecast
 from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.report import Proof, Standing, SweepView, TenantView, row_of, view
 from redrive.cleanup.rows import Scope, Value
 from redrive.cleanup.schema import with_sources_here
 from redrive.cleanup.tables import PARTITION, SWEEP, admit_alone, check_installed, install, stop_batches
@@ -30,9 +31,9 @@ from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason, utc_us
 from redrive.errors import ConfigError, Conflict, InvalidInput, NotFound
-from redrive.ledger.audit import append_audit
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import Record
+from redrive.ledger.tables.audit import append_audit
 
 
 @dataclass(frozen=True, slots=True)

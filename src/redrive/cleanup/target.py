@@ -15,12 +15,12 @@ import sqlalchemy as sa
 from sqlalchemy import Connection, Engine, event
 from sqlalchemy.pool import QueuePool
 
-from redrive import fork
 from redrive.cleanup.policy import LOCK_MS, STATEMENT_MS, RetentionPolicy
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import check_installed, statement
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.opening import is_postgres, same
+from redrive.process import fork
 
 PATIENT_MS: Final = 30_000
 """Longest wait for a lock of transactions that wait for batches, and keep no rows locked meanwhile."""

@@ -25,7 +25,7 @@ def served(session: Session) -> Iterator[None]:
         yield
         return
     from redrive.api import Api
-    from redrive.api.site import beside
+    from redrive.api.application import beside
     from redrive.console import Console
     from redrive.console.server import Server
 

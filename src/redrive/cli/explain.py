@@ -14,8 +14,8 @@ from redrive.cli.output import ago, counted, plural, safe, utc
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import OutcomeKind
 from redrive.insight import capacity
-from redrive.ledger.effects import effect_of
-from redrive.ledger.gates import GateView
+from redrive.ledger.limits.gates import GateView
+from redrive.ledger.queries.ambiguity import effect_of
 from redrive.ledger.records import (
     AttemptView,
     Count,

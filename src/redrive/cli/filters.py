@@ -15,7 +15,7 @@ from redrive.domain.outcome import Category
 from redrive.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from redrive.ledger.criteria import DeadFilter, DeliveryFilter
+    from redrive.ledger.queries.criteria import DeadFilter, DeliveryFilter
 
 ALL_PAGE: Final = 500
 """How many are read at once with --all."""
@@ -128,7 +128,7 @@ def common_filter(session: Session, options: Mapping[str, Any]) -> dict[str, Any
 
 def delivery_filter(session: Session, options: Mapping[str, Any]) -> DeliveryFilter:
     """The filter that the options describe."""
-    from redrive.ledger.search import DeliveryFilter
+    from redrive.ledger.queries.search import DeliveryFilter
 
     states = None
     if options["state"]:

@@ -100,17 +100,17 @@ MODULES: Final = {
     "check": "setup",
     "config": "setup",
     "version": "setup",
-    "up": "work",
-    "worker": "work",
-    "enqueue": "accept",
-    "publish": "accept",
+    "up": "worker",
+    "worker": "worker",
+    "enqueue": "enqueue",
+    "publish": "enqueue",
     "destination": "destination",
     "schema": "schema",
     "delivery": "delivery",
     "schedule": "schedule",
     "sweep": "sweep",
     "retention": "retention",
-    "dead": "letters",
+    "dead": "dead_resolve",
     "plan": "plan",
     "release": "release",
     "envelope": "envelope",
@@ -145,7 +145,7 @@ def application(first: str | None = None) -> typer.Typer:
     )
     root(app, Version, TEXT)
     for name in dict.fromkeys(module for word, module in MODULES.items() if first in (None, word)):
-        module = importlib.import_module(f"redrive.cli.{name}")
+        module = importlib.import_module(f"redrive.cli.commands.{name}")
         if hasattr(module, "register"):
             module.register(app)
         else:

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 from redrive.client import Client
 from redrive.client.records import record
 from redrive.errors import ConfigError
-from redrive.ledger.retention import RetentionRules
-from redrive.rejections import Rejections
+from redrive.ledger.tables.retention import RetentionRules
+from redrive.producer.rejections import Rejections
 
 if TYPE_CHECKING:
-    from redrive.config import Settings
+    from redrive.config.settings import Settings
     from redrive.worker.jobs import JobHandler
 
 

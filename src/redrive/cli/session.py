@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from redrive.cli.output import Mode, Output
-from redrive.config import Settings, load
+from redrive.config.settings import Settings, load
 from redrive.domain.actor import Actor, Role
 from redrive.errors import ConfigError
 
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from redrive.cli.remote import RemoteApp
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.insight.why import Insight
-    from redrive.operations.desk import Operations
     from redrive.operations.history import History
+    from redrive.operations.operator_api import Operations
 
 _ADDRESSES: Final = ("allowed_private", "allowed_ports", "allow_http")
 

@@ -17,10 +17,10 @@ from typing import Any, Final
 
 from redrive.domain.breaker import BreakerRules
 from redrive.errors import ConfigError, RedriveError
-from redrive.running import run
-from redrive.worker.processes import stop_with_parent
+from redrive.runtime.isolation import be_a_child
+from redrive.runtime.runner import run
+from redrive.runtime.supervisor import stop_with_parent
 from redrive.worker.settings import WorkerSettings
-from redrive.worker.solo import be_a_child
 
 _SCRIPT: Final = "__redrive_main__"
 """What a script is called here: not ``__main__``, and nothing else's name."""

@@ -8,10 +8,10 @@ from typing import Any
 from redrive.client.http import Http
 from redrive.client.operations import times
 from redrive.client.records import record
-from redrive.ledger.audit import AuditEntry
-from redrive.ledger.filters import AuditFilter
-from redrive.ledger.search import Page
-from redrive.operations.changes import Change
+from redrive.ledger.queries.filters import AuditFilter
+from redrive.ledger.queries.search import Page
+from redrive.ledger.tables.audit import AuditEntry
+from redrive.operations.audit_descriptions import Change
 
 
 class RemoteAudit:

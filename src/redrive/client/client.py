@@ -14,8 +14,8 @@ from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.key_json import write_key
 from redrive.domain.policy import Policy
 from redrive.domain.values import duration_us
-from redrive.enqueue import JobSpec
-from redrive.results import Job, Publication
+from redrive.producer.job_spec import JobSpec
+from redrive.producer.results import Job, Publication
 
 if TYPE_CHECKING:
     from redrive.client.audit import RemoteAudit

@@ -14,8 +14,8 @@ from redrive.client.records import record
 from redrive.domain.gates import Gate, Rate, WhenFull
 from redrive.domain.timing import Timing
 from redrive.errors import NotFound
-from redrive.ledger.gates import GateView
-from redrive.ledger.schedule_timing import read_timing
+from redrive.ledger.limits.gates import GateView
+from redrive.ledger.tables.schedule_timing import read_timing
 from redrive.scheduling.schedules import OccurrenceView, ScheduleView
 
 

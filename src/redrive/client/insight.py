@@ -14,10 +14,10 @@ from redrive.doctor.history import Budget, Delivery, Opened
 from redrive.doctor.rules import Finding, Rule
 from redrive.domain.values import utc_us
 from redrive.insight.why import Because
-from redrive.ledger.figures import Figures
-from redrive.ledger.gates import GateView
-from redrive.ledger.load import WINDOW_US
+from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import TimelineEntry
+from redrive.ledger.stats.fairness import Figures
+from redrive.ledger.stats.load import WINDOW_US
 
 
 class RemoteInsight:

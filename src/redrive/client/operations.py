@@ -1,4 +1,4 @@
-"""Deliveries, dead letters and pauses, as :class:`~redrive.operations.desk.Operations` has them."""
+"""Deliveries, dead letters and pauses, as :class:`~redrive.operations.operator_api.Operations` has them."""
 
 from __future__ import annotations
 
@@ -12,11 +12,10 @@ from redrive.client.records import record
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import Key
 from redrive.errors import NotFound
-from redrive.ledger.filters import DeadFilter, DeliveryFilter
-from redrive.ledger.fleet import DueView, Envelopes, ListedWorker
-from redrive.ledger.gates import GateView
-from redrive.ledger.load import Load
-from redrive.ledger.pauses import Board
+from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.pauses import Board
+from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.search import Page
 from redrive.ledger.records import (
     AttemptView,
     Count,
@@ -28,8 +27,9 @@ from redrive.ledger.records import (
     TimelineEntry,
     iso,
 )
-from redrive.ledger.retention import RetentionView
-from redrive.ledger.search import Page
+from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
+from redrive.ledger.stats.load import Load
+from redrive.ledger.tables.retention import RetentionView
 from redrive.operations.naming import Meant
 
 PAGE = 50

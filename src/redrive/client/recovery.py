@@ -14,11 +14,11 @@ from redrive.client.records import record
 from redrive.domain.gates import Rate
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import State
-from redrive.ledger.redrives import RedriveView
-from redrive.recovery.letters import Seen
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.recovery.dead_letters import Seen
 from redrive.recovery.plans import Difference, Item, Pacing
+from redrive.recovery.preview import Selection, Survey
 from redrive.recovery.releases import Reason
-from redrive.recovery.survey import Selection, Survey
 
 _LOOK_S: Final = 0.5
 

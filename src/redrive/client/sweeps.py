@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 
 from redrive.cleanup.check import Finding
-from redrive.cleanup.evidence import Proof, SweepView, TenantView
 from redrive.cleanup.forecast import Forecast
+from redrive.cleanup.report import Proof, SweepView, TenantView
 from redrive.cleanup.sweeps import Due
 from redrive.client.http import Http
 from redrive.client.records import record

@@ -5,4 +5,4 @@
 It needs the extra ``redrive[console]``.
 """
 
-from redrive.console.site import Console as Console
+from redrive.console.application import Console as Console

@@ -16,12 +16,12 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Message, Send
 
+from redrive.auth.denials import Refusals
+from redrive.auth.resolver import ResolveActor, from_own_page, resolved
+from redrive.auth.tokens import SESSION
 from redrive.domain.actor import Actor, Role
 from redrive.errors import Forbidden, InvalidInput, LedgerError, PayloadTooLarge, TooMuchWaiting, Unauthenticated
 from redrive.ledger import opening
-from redrive.operations.refusals import Refusals
-from redrive.operations.tokens import SESSION
-from redrive.operations.visitors import ResolveActor, from_own_page, resolved
 
 if TYPE_CHECKING:
     from redrive.app import Redrive

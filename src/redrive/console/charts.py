@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from redrive.console.words import clock
+from redrive.console.formatting import clock
 from redrive.domain.gates import Rate
 from redrive.domain.release import Progress
-from redrive.insight.answers import Slice
+from redrive.insight.destination_health import Slice
 
 _PRECISE_US: Final = 600_000_000
 """The axis of a shorter time has seconds."""

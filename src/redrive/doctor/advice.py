@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from redrive.doctor.diagnosis import Suspect
 from redrive.doctor.history import Delivery
 from redrive.doctor.rules import Finding, Rule, limit_of
-from redrive.ledger.criteria import CHOOSING
+from redrive.ledger.queries.criteria import CHOOSING
 from redrive.ledger.times import iso
 
 

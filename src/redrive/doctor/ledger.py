@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from redrive.doctor.advice import Target, advised, chosen_again
 from redrive.doctor.diagnosis import Diagnosis, Suspect, examine
-from redrive.doctor.doubles import Accepted, doubled
+from redrive.doctor.duplicates import Accepted, doubled
 from redrive.doctor.entry import Entry, Step
 from redrive.doctor.history import Delivery
 from redrive.doctor.rules import Finding, Rule, clock
@@ -21,14 +21,12 @@ from redrive.domain.outcome import SUCCESS, Flag
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import State
 from redrive.domain.units import DAY, HOUR
-from redrive.ledger import redrives
 from redrive.ledger.base import Ledger
-from redrive.ledger.clock import ledger_now
-from redrive.ledger.load import ROUTES, WORKERS
-from redrive.ledger.names import Names
-from redrive.ledger.query_plans import steady
-from redrive.ledger.redrives import RedriveView
-from redrive.ledger.statements import sql
+from redrive.ledger.limits.gate_names import Names
+from redrive.ledger.statements import ledger_now, sql, steady
+from redrive.ledger.stats.load import ROUTES, WORKERS
+from redrive.ledger.tables import redrives
+from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Row, Tx
 
 _DEFAULT: Final = "default"  # the tenant of whoever has none

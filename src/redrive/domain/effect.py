@@ -64,7 +64,7 @@ def may_have_acted(outcome: str, category: str) -> bool:
 def leaves_open(attempt: Tried) -> bool:
     """Whether an attempt that did not succeed leaves open whether it took effect.
 
-    ``redrive.ledger.filters.in_doubt`` is the same in SQL.
+    ``redrive.ledger.queries.filters.in_doubt`` is the same in SQL.
     """
     return (
         may_have_acted(attempt.outcome, attempt.category)

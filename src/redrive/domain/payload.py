@@ -226,3 +226,9 @@ def _where(refused: _Refused) -> str:
     parts = refused.path[::-1]
     shown = "".join(parts[:12]) + ("..." if len(parts) > 12 else "")
     return f"the payload cannot be stored: ${shown}: {refused.reason}"
+
+
+MAX_SCHEMA_BYTES = 262_144
+"""Longest schema, in bytes of JSON."""
+MAX_LOCATION = 200
+"""Longest result of :meth:`Schemas.check`, in characters."""

@@ -1,4 +1,4 @@
-"""Protocols through which the layers meet. ``redrive.running`` puts a worker together of what implements them."""
+"""Protocols between the layers. ``redrive.runtime.runner`` assembles a worker from their implementations."""
 
 from __future__ import annotations
 

@@ -6,8 +6,8 @@ import math
 from typing import Final
 
 from redrive.domain.fairness import Bound
-from redrive.ledger.load import Load
 from redrive.ledger.records import span
+from redrive.ledger.stats.load import Load
 
 _SPARE: Final = 1.25
 """What is advised is so many times the load, so that what waits drains too."""

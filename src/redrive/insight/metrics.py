@@ -16,10 +16,11 @@ from typing import Final
 from redrive import __version__
 from redrive.domain.metrics import ATTEMPT_S, COMPLETION_S, SUM, Counted, bucket_names
 from redrive.domain.release import State
-from redrive.ledger import counters, gauges
 from redrive.ledger.base import Ledger
-from redrive.ledger.counters import Total
-from redrive.ledger.gauges import Gauges
+from redrive.ledger.stats import gauges
+from redrive.ledger.stats.gauges import Gauges
+from redrive.ledger.tables import counters
+from redrive.ledger.tables.counters import Total
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 Labels = Mapping[str, str]

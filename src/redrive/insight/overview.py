@@ -13,21 +13,23 @@ from typing import Final
 from redrive.domain.gates import Breaker, GateKind
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import State
-from redrive.insight import answers as answered
-from redrive.insight.answers import Answers, Slice
+from redrive.insight import destination_health as answered
+from redrive.insight.destination_health import Answers, Slice
 from redrive.insight.situation import Cause, Does, Situation, Standing
 from redrive.insight.stuck import LONG_US, stuck, unserved
-from redrive.ledger import fleet, gates, load, pauses, redrives, registry, search
 from redrive.ledger.base import Ledger
-from redrive.ledger.clock import ledger_now
-from redrive.ledger.filters import DeadFilter
-from redrive.ledger.gates import GateView
-from redrive.ledger.load import What
-from redrive.ledger.pauses import gate_of
-from redrive.ledger.query_plans import steady
+from redrive.ledger.limits import gates, pauses
+from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.pauses import gate_of
+from redrive.ledger.queries import search
+from redrive.ledger.queries.filters import DeadFilter
 from redrive.ledger.records import NONE, Count, DeadCount, PauseView
-from redrive.ledger.registry import DestinationRow
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import ledger_now, sql, steady
+from redrive.ledger.stats import fleet, load
+from redrive.ledger.stats.load import What
+from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import redrives
+from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 
 _LATELY: Final = 50

@@ -15,14 +15,15 @@ from redrive.domain.outcome import Category
 from redrive.domain.policy import Policy
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import State
-from redrive.ledger import gates, timeline
-from redrive.ledger.credentials import refused
-from redrive.ledger.entries import BY_OPERATOR
-from redrive.ledger.gates import GateView
-from redrive.ledger.load import WORKERS
-from redrive.ledger.names import Names
+from redrive.ledger.limits import gates
+from redrive.ledger.limits.credentials import refused
+from redrive.ledger.limits.gate_names import Names
+from redrive.ledger.limits.gates import GateView
+from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView, Record, distance, span
 from redrive.ledger.statements import sql
+from redrive.ledger.stats.load import WORKERS
+from redrive.ledger.tables.history import BY_OPERATOR
 from redrive.ledger.times import utc
 from redrive.ledger.tx import Tx
 

@@ -6,7 +6,7 @@ import enum
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from redrive.insight.answers import Answers
+from redrive.insight.destination_health import Answers
 from redrive.insight.stuck import Stuck
 from redrive.ledger.records import NONE, Count, PauseView, Record
 

@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from redrive.insight.reasons import Reason, of_delivery
-from redrive.ledger import fleet, load
-from redrive.ledger.load import What
-from redrive.ledger.names import Names
+from redrive.ledger.limits.gate_names import Names
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
+from redrive.ledger.stats import fleet, load
+from redrive.ledger.stats.load import What
 from redrive.ledger.tx import Tx
 
 LONG_US: Final = 300_000_000

@@ -15,17 +15,19 @@ from redrive.domain.values import check_label
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight import capacity
 from redrive.insight.reasons import Reason, at, of_delivery, of_gate, parse
-from redrive.ledger import figures as figured
-from redrive.ledger import gates, load, registry, timeline
 from redrive.ledger.base import Ledger
-from redrive.ledger.clock import ledger_now
-from redrive.ledger.credentials import sharing
-from redrive.ledger.figures import Figures
-from redrive.ledger.gates import GateView
-from redrive.ledger.load import LOOKED, WINDOW_US, Live, Load, Meter, What
-from redrive.ledger.names import Names, near
+from redrive.ledger.limits import gates
+from redrive.ledger.limits.credentials import sharing
+from redrive.ledger.limits.gate_names import Names, near
+from redrive.ledger.limits.gates import GateView
+from redrive.ledger.queries import timeline
 from redrive.ledger.records import Count, Record
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.stats import fairness as figured
+from redrive.ledger.stats import load
+from redrive.ledger.stats.fairness import Figures
+from redrive.ledger.stats.load import LOOKED, WINDOW_US, Live, Load, Meter, What
+from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
 MAX_WINDOW_US: Final = 6 * 3_600_000_000
@@ -303,7 +305,10 @@ def _group(tx: Tx, now: int, gate: Gate) -> Because:
 
 def _dead(tx: Tx, now: int, gate: Gate, names: Names) -> Reason | None:
     """What was given up on for a target, why most of it, and where to look. None: nothing."""
-    from redrive.ledger.search import DeadFilter, count_dead  # SQLAlchemy takes longer to import than most answers take
+    from redrive.ledger.queries.search import (  # SQLAlchemy takes longer to import than most answers take
+        DeadFilter,
+        count_dead,
+    )
 
     chosen = {
         GateKind.ALL: DeadFilter(),

@@ -7,7 +7,7 @@ from typing import Final, Literal, NamedTuple
 
 from redrive.errors import RedriveError
 from redrive.ledger.migrate import FINISH, Migration, lacking
-from redrive.ledger.retention import RetentionRules
+from redrive.ledger.tables.retention import RetentionRules
 
 CLOCK_ALARM_US: Final = 1_000_000
 """A host whose clock is this far from ledger time is worth a warning: it dates what it logs, and files, wrongly."""

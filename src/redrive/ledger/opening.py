@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 from redrive.errors import ConfigError, InvalidInput
-from redrive.fork import GATE
 from redrive.ledger.migrate import Migration, Pending
+from redrive.process.fork import GATE
 
 if TYPE_CHECKING:
     import psycopg

@@ -404,10 +404,10 @@ class StatusView(Record):
     """Attempts whose answer said that the receiver had seen the delivery before."""
     wal_defect: str | None
     overloads: tuple[Any, ...] = ()
-    """Where the load stays above what can be served (each a :class:`~redrive.ledger.load.Load`)."""
+    """Where the load stays above what can be served (each a :class:`~redrive.ledger.stats.load.Load`)."""
     closed: tuple[Any, ...] = ()
     """Gates that are blocked now or whose breaker is not closed, by kind and name; the first twenty (each a
-    :class:`~redrive.ledger.gates.GateView`)."""
+    :class:`~redrive.ledger.limits.gates.GateView`)."""
     closed_total: int = 0
     """How many there are."""
     held_singly: Count = NONE

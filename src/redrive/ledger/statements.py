@@ -17,7 +17,7 @@ from importlib.resources import files
 from importlib.resources.abc import Traversable
 from typing import Final
 
-from redrive.ledger.tx import Dialect
+from redrive.ledger.tx import Dialect, Tx
 
 _HEADING: Final = re.compile(r"^-- name: (\w+)(?: \((postgres|sqlite)\))?\n", re.MULTILINE)
 _COMMENT: Final = re.compile(r"--[^\n]*")
@@ -70,3 +70,19 @@ def _for_sqlite(text: str) -> str:
     text = text.replace("{schema}.", "").replace(' COLLATE "C"', "")
     text = text.replace("greatest(", "max(").replace("least(", "min(")
     return _NUMBERED.sub(r"?\1", _LOCK.sub("", _CAST.sub("", text)))
+
+
+def ledger_now(tx: Tx, estimate: int) -> int:
+    """Microseconds UTC, by the clock of a PostgreSQL server. A SQLite file only stores when it was last written: there
+    it is the ledger's own ``estimate``, but never earlier than that.
+    """
+    stored: int = tx.rows(sql("clock_read"))[0][0]
+    return max(estimate, stored) if tx.dialect == "sqlite" else stored
+
+
+def steady(tx: Tx, *, sort: bool = True) -> None:
+    """Have the rest of this transaction walk indexes; without ``sort``, in their order. SQLite is told in each
+    statement.
+    """
+    if tx.dialect == "postgres":
+        tx.rows(sql("steady_plans"), ("on" if sort else "off",))

@@ -10,17 +10,18 @@ from dataclasses import fields
 from typing import Final
 
 from redrive.domain.actor import tenants_of
-from redrive.ledger import names, search
-from redrive.ledger.audit import AuditEntry, append_audit
 from redrive.ledger.base import Ledger
-from redrive.ledger.chain import ChainReport, Checkpoint, checkpoint, examine, read_checkpoints
-from redrive.ledger.filters import AuditFilter
-from redrive.ledger.pauses import ENGINE
+from redrive.ledger.integrity.audit_chain import ChainReport, Checkpoint, checkpoint, examine, read_checkpoints
+from redrive.ledger.limits import gate_names as names
+from redrive.ledger.limits.pauses import ENGINE
+from redrive.ledger.queries import search
+from redrive.ledger.queries.filters import AuditFilter
+from redrive.ledger.queries.search import Page
 from redrive.ledger.records import Count, Record
-from redrive.ledger.search import Page
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.audit import AuditEntry, append_audit
 from redrive.ledger.tx import Tx
-from redrive.operations.changes import REFUSED, Change
+from redrive.operations.audit_descriptions import REFUSED, Change
 
 __all__ = ["Audit", "AuditFilter", "ChainReport", "Change", "Checkpoint", "csv_lines"]
 

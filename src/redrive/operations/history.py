@@ -9,14 +9,17 @@ from redrive.domain.actor import tenants_of
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import from_text, to_text
 from redrive.errors import NotFound
-from redrive.ledger import gates, names, redrives, search, timeline
 from redrive.ledger.base import Ledger
-from redrive.ledger.filters import AuditFilter, DeadFilter
+from redrive.ledger.limits import gate_names as names
+from redrive.ledger.limits import gates
+from redrive.ledger.queries import search, timeline
+from redrive.ledger.queries.filters import AuditFilter, DeadFilter
 from redrive.ledger.records import TimelineEntry
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import redrives
 from redrive.ledger.times import utc
 from redrive.ledger.tx import Tx
-from redrive.operations.changes import Change
+from redrive.operations.audit_descriptions import Change
 
 MOST: Final = 500
 """Decisions that a timeline has, the newest; and deliveries of one event."""

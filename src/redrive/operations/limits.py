@@ -10,10 +10,12 @@ from redrive.domain.actor import Role, permit
 from redrive.domain.gates import Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput
-from redrive.ledger import gates, registry, switched
 from redrive.ledger.base import Ledger
-from redrive.ledger.gates import GateView
+from redrive.ledger.limits import destination_state as switched
+from redrive.ledger.limits import gates
+from redrive.ledger.limits.gates import GateView
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
 __all__ = ["GateView", "Limits"]

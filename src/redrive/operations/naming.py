@@ -9,10 +9,11 @@ from redrive.domain.actor import Actor, tenants_of
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import NotFound
-from redrive.ledger import names, registry
 from redrive.ledger.base import Ledger
-from redrive.ledger.criteria import DeadFilter, DeliveryFilter
+from redrive.ledger.limits import gate_names as names
+from redrive.ledger.queries.criteria import DeadFilter, DeliveryFilter
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
 

@@ -14,15 +14,17 @@ from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict
-from redrive.ledger import doubts, pauses, registry
-from redrive.ledger import timeline as timelines
-from redrive.ledger.audit import append_audit
 from redrive.ledger.base import Ledger
-from redrive.ledger.close import StateRow, note, state_of
-from redrive.ledger.entries import BY_OPERATOR
-from redrive.ledger.pauses import Board
+from redrive.ledger.lifecycle.close import StateRow, note, state_of
+from redrive.ledger.limits import pauses
+from redrive.ledger.limits.pauses import Board
+from redrive.ledger.queries import timeline as timelines
 from redrive.ledger.records import Count, PauseView, iso
 from redrive.ledger.statements import sql
+from redrive.ledger.stats import in_doubt as doubts
+from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.history import BY_OPERATOR
 from redrive.ledger.tx import Tx
 
 _LOOK_S: Final = 0.05

@@ -6,9 +6,9 @@ from collections.abc import Callable, Sequence
 
 from redrive.domain.actor import Actor
 from redrive.errors import Conflict, Forbidden
-from redrive.ledger import redrives
-from redrive.ledger.redrives import RedriveView
-from redrive.recovery.survey import LISTED
+from redrive.ledger.tables import redrives
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.recovery.preview import LISTED
 from redrive.worker.context import HANDLER
 
 

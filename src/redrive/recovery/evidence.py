@@ -6,11 +6,12 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from redrive.ledger import fleet, registry
-from redrive.ledger.fleet import ListedWorker
 from redrive.ledger.records import Record
-from redrive.ledger.redrives import RedriveView
 from redrive.ledger.statements import sql
+from redrive.ledger.stats import fleet
+from redrive.ledger.stats.fleet import ListedWorker
+from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import utc
 from redrive.ledger.tx import Tx
 

@@ -22,16 +22,17 @@ from redrive.domain.release import CANARY, HALT_PERCENT, State
 from redrive.domain.units import HOUR
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
-from redrive.ledger import redrives, timeline
-from redrive.ledger.audit import append_audit
 from redrive.ledger.base import Ledger
+from redrive.ledger.queries import timeline
 from redrive.ledger.records import Record, iso
-from redrive.ledger.redrives import LetterStanding, RedriveView
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import redrives
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.redrives import LetterStanding, RedriveView
 from redrive.ledger.tx import Row, Tx
 from redrive.recovery import rules
 from redrive.recovery.access import check_mended, check_person, sees_redrive, visible
-from redrive.recovery.survey import Selection, Survey, check_names, survey
+from redrive.recovery.preview import Selection, Survey, check_names, survey
 
 RATE: Final = Rate(10, 1_000_000)
 """Ten in a second: a receiver that has just come back is not overrun."""

@@ -17,20 +17,20 @@ from redrive.domain.identity import to_text
 from redrive.domain.release import State
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, LedgerBusy, NotFound
-from redrive.ledger import halting, redrives
-from redrive.ledger.audit import append_audit
 from redrive.ledger.base import Ledger
-from redrive.ledger.query_plans import steady
+from redrive.ledger.lifecycle import halt as halting
 from redrive.ledger.records import Record
-from redrive.ledger.redrives import RedriveView
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import sql, steady
+from redrive.ledger.tables import redrives
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import utc
 from redrive.ledger.tx import Tx
 from redrive.recovery.access import check_mended, check_person, sees_redrive, visible
 from redrive.recovery.evidence import unmended
 from redrive.recovery.plans import audit_facts, begin_release
+from redrive.recovery.preview import digest_of
 from redrive.recovery.steps import LOOK_S, halt, set_state, step, take_back
-from redrive.recovery.survey import digest_of
 
 _LOCKED_S: Final = 1.0
 """How long a halt waits for deliveries that other transactions have locked."""

@@ -13,8 +13,8 @@ from redrive.domain.actor import Role, permit
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict
-from redrive.ledger.audit import append_audit
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
 
 RULES: Final = "recovery.rules"

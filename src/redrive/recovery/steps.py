@@ -17,11 +17,12 @@ from redrive.domain.gates import Rate
 from redrive.domain.identity import replay_id
 from redrive.domain.recovery import LeftOut, budget
 from redrive.domain.release import Progress, State, fails_too_often, may_go
-from redrive.ledger import halting, redrives
-from redrive.ledger.audit import append_audit
-from redrive.ledger.policies import policy_of
-from redrive.ledger.redrives import RedriveView
+from redrive.ledger.lifecycle import halt as halting
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import redrives
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.policies import policy_of
+from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery.plans import audit_facts, why_not_again
 

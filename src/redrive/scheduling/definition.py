@@ -21,7 +21,7 @@ from redrive.domain.schedule import CatchUp, Overlap, Schedule
 from redrive.domain.timing import Cron, Every
 from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.errors import InvalidInput
-from redrive.ledger.schedule_timing import time_zone
+from redrive.ledger.tables.schedule_timing import time_zone
 
 Word = TypeVar("Word", CatchUp, Overlap)
 Duration = float | timedelta | str

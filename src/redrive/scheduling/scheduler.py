@@ -18,10 +18,10 @@ from typing import Final
 from redrive.domain.delivery import NewDelivery
 from redrive.domain.schedule import DueDecision, Overlap, Schedule, come, decide_due_times, starts_at
 from redrive.errors import InvalidInput
-from redrive.ledger import schedules
 from redrive.ledger.base import Ledger
-from redrive.ledger.schedule_timing import read_timing
-from redrive.ledger.schedules import Standing
+from redrive.ledger.tables import schedules
+from redrive.ledger.tables.schedule_timing import read_timing
+from redrive.ledger.tables.schedules import Standing
 from redrive.ledger.tx import Tx
 
 _log = logging.getLogger("redrive.worker")

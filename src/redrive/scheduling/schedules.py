@@ -27,12 +27,12 @@ from redrive.domain.timing import Timing
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason, utc_us
 from redrive.errors import Conflict, InvalidInput, NotFound
-from redrive.ledger import schedules
-from redrive.ledger.audit import append_audit
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import Record
-from redrive.ledger.schedule_timing import read_timing
-from redrive.ledger.schedules import Occurrence, Standing
+from redrive.ledger.tables import schedules
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.schedule_timing import read_timing
+from redrive.ledger.tables.schedules import Occurrence, Standing
 from redrive.ledger.tx import Tx
 
 MOST: Final = 1000

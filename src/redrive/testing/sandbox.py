@@ -13,11 +13,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from redrive.domain.identity import key_text
-from redrive.ledger import opening, timeline
-from redrive.ledger.filters import DeliveryFilter
-from redrive.ledger.search import search_deliveries
+from redrive.ledger import opening
+from redrive.ledger.queries import timeline
+from redrive.ledger.queries.filters import DeliveryFilter
+from redrive.ledger.queries.search import search_deliveries
 from redrive.ledger.statements import sql
-from redrive.running import run_loop
+from redrive.runtime.runner import run_loop
 from redrive.testing.clock import Clock
 from redrive.testing.inbox import Inbox
 from redrive.webhooks.guard import AddressPolicy

@@ -12,12 +12,12 @@ from redrive import tracing
 from redrive.domain.event_filter import matches_any
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.errors import InvalidInput, LedgerError, RedriveError
-from redrive.ledger import registry
 from redrive.ledger.base import Ledger
+from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
-from redrive.webhooks.destinations import Destination, load
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import resolve_headers
+from redrive.webhooks.model import Destination, load
 from redrive.webhooks.outcomes import OutcomeTable
 from redrive.webhooks.schemas import Schemas
 from redrive.webhooks.secrets import Secret, SecretCache, SecretUnavailable, parse_ref

@@ -16,12 +16,13 @@ from typing import Any, Final, NamedTuple
 
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import RedriveError
-from redrive.ledger import gates, registry
 from redrive.ledger.base import Ledger
-from redrive.ledger.close import note
+from redrive.ledger.lifecycle.close import note
+from redrive.ledger.limits import gates
+from redrive.ledger.limits.destination_state import FIRST_PROBE_US
 from redrive.ledger.records import iso, span
 from redrive.ledger.statements import sql
-from redrive.ledger.switched import FIRST_PROBE_US
+from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Row, Tx
 from redrive.webhooks.destinations import ENGINE, Destinations
 

@@ -24,7 +24,7 @@ from redrive.domain.outcome import (
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard, Withdrawn
 from redrive.errors import InvalidInput
-from redrive.failpoint import hit
+from redrive.process.failpoint import hit
 from redrive.webhooks.catalog import Catalog, Compiled
 from redrive.webhooks.observation import Failure, Fault
 from redrive.webhooks.secrets import SecretUnavailable

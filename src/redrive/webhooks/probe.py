@@ -16,9 +16,9 @@ from redrive.domain.handlers import WEBHOOK
 from redrive.domain.outcome import Outcome, OutcomeKind
 from redrive.domain.ports import LeaseGuard
 from redrive.errors import ForbiddenAddress, RedriveError
-from redrive.ledger.audit import append_audit
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import iso
+from redrive.ledger.tables.audit import append_audit
 from redrive.webhooks.catalog import Catalog, Compiled
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.handler import WebhookHandler
@@ -26,7 +26,7 @@ from redrive.webhooks.observation import Failure, Observation
 from redrive.webhooks.sender import Sender
 
 if TYPE_CHECKING:
-    from redrive.webhooks.destinations import Destination
+    from redrive.webhooks.model import Destination
 
 EVENT_TYPE: Final = "redrive.test"
 TESTED: Final = "destination.tested"

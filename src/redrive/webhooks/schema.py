@@ -15,9 +15,8 @@ from referencing import Registry, Resource
 from referencing.exceptions import Unresolvable
 from referencing.jsonschema import DRAFT202012
 
-from redrive.domain.payload import parse_json_bytes
+from redrive.domain.payload import MAX_LOCATION, MAX_SCHEMA_BYTES, parse_json_bytes
 from redrive.errors import InvalidInput, PayloadInvalid
-from redrive.webhooks.schemas import MAX_LOCATION, MAX_SCHEMA_BYTES
 
 DIALECT = "https://json-schema.org/draft/2020-12/schema"
 _PLAIN = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")

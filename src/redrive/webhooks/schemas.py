@@ -10,16 +10,13 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from redrive.domain.delivery import NewEvent
+from redrive.domain.payload import MAX_LOCATION as MAX_LOCATION
+from redrive.domain.payload import MAX_SCHEMA_BYTES as MAX_SCHEMA_BYTES
 from redrive.domain.values import check_event_type
 from redrive.errors import PayloadInvalid
 
 if TYPE_CHECKING:
     from redrive.webhooks.schema import Schema
-
-MAX_SCHEMA_BYTES = 262_144
-"""Longest schema, in bytes of JSON."""
-MAX_LOCATION = 200
-"""Longest result of :meth:`Schemas.check`, in characters."""
 
 
 class Schemas:

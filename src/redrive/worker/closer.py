@@ -14,7 +14,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.outcome import SUCCESS, OutcomeKind
 from redrive.domain.ports import WorkLedger
 from redrive.errors import LedgerCorrupt, LedgerError
-from redrive.failpoint import hit
+from redrive.process.failpoint import hit
 
 MAX_BATCH: Final = 1000
 _RETRY_FIRST_S: Final = 0.05

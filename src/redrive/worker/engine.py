@@ -9,20 +9,20 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
-from redrive.daemon import to_daemon_thread
 from redrive.domain.delivery import Closing, Lease
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.ports import Claimed, Extended, Grant, Handler, Mechanism, Reaped, Wants, WorkLedger
 from redrive.errors import LedgerVersion, RedriveError
+from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account
 from redrive.worker.burst import SOON_S, Burst
 from redrive.worker.closer import Closer
+from redrive.worker.exclusive import SoloTurns
 from redrive.worker.failures import Failures
 from redrive.worker.heartbeat import Heartbeat, lease_clock
 from redrive.worker.lanes import Lanes
 from redrive.worker.loop_watchdog import UNBOUNDED_S, LoopWatchdog
 from redrive.worker.maintenance import Maintenance
-from redrive.worker.quiet import SoloTurns
 from redrive.worker.reaper import reap
 from redrive.worker.registration import registered, unless
 from redrive.worker.settings import WorkerSettings

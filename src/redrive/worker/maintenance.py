@@ -1,7 +1,6 @@
 """Background work: what a worker does at intervals, beside its attempts.
 
-A job is a name, an interval and a function. ``redrive.running`` lists all of them: a new one is a function and a line
-there.
+A job is a name, an interval and a function. ``redrive.runtime.periodic`` lists the jobs.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
-from redrive.daemon import to_daemon_thread
+from redrive.process.threads import to_daemon_thread
 from redrive.worker.failures import Failures
 
 T = TypeVar("T")

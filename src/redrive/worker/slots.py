@@ -12,7 +12,6 @@ from functools import partial
 from typing import Final
 
 from redrive import logs, tracing
-from redrive.daemon import to_daemon_thread
 from redrive.domain.delivery import Closing, Lease
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import (
@@ -27,7 +26,8 @@ from redrive.domain.outcome import (
 )
 from redrive.domain.ports import Handler, WorkLedger
 from redrive.errors import RedriveError
-from redrive.failpoint import hit
+from redrive.process.failpoint import hit
+from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account, Blocks
 from redrive.worker.outcomes import RAISED, error_name
 from redrive.worker.slot import Running

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from redrive.daemon import DaemonExecutor
+from redrive.process.threads import DaemonExecutor
 
 
 class Threads(DaemonExecutor):

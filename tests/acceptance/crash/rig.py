@@ -14,6 +14,7 @@ from typing import Any, Final, Self
 
 import psycopg
 from psycopg.rows import dict_row
+from redrive.ledger.verify import verify
 from tests.acceptance.crash.scenario import (
     ANSWERS,
     LEDGER_VARIABLE,
@@ -29,7 +30,6 @@ from tests.services import python
 from redrive.domain.identity import to_text
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.postgres.connect import PostgresUrl
-from redrive.ledger.verify import verify
 from redrive.testing.checker import Report, check
 from redrive.testing.evidence import read_lines
 from redrive.testing.receiver import Receiver

@@ -6,11 +6,11 @@ import sqlite3
 from datetime import timedelta
 from uuid import UUID
 
+from redrive.ledger.search import DeliveryFilter
 from shop import LEDGER, app
 
 from redrive import UNIQUE, Conflict, InvalidInput, NotFound, Policy, RedriveError
 from redrive.app import JobSpec
-from redrive.ledger.search import DeliveryFilter
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.publish import Event
 from redrive.webhooks.sender.request import Timeouts

@@ -4,13 +4,13 @@ import asyncio
 import os
 
 import sqlalchemy as sa
+from redrive.running import Rest
 from shop import LEDGER, app, database
 from sqlalchemy.ext.asyncio import create_async_engine
 from sqlalchemy.orm import Session
 
 from redrive import Conflict, Policy, RedriveError
 from redrive.app import JobSpec
-from redrive.running import Rest
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 

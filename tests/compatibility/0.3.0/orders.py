@@ -3,12 +3,12 @@
 import os
 
 import sqlalchemy as sa
+from redrive.ledger.search import DeliveryFilter
 from shop import app, database
 
 from redrive import UNIQUE, Conflict, NotFound, Policy, TooMuchWaiting
 from redrive.app import JobSpec
 from redrive.domain.gates import Gate, GateKind
-from redrive.ledger.search import DeliveryFilter
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.publish import Event
 from redrive.webhooks.settings import DestinationSettings, SigningSecret

@@ -7,7 +7,6 @@ from collections import Counter
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-
 from redrive.domain.deal import dealt
 
 WEIGHTS = st.dictionaries(st.integers(0, 9), st.integers(1, 5), min_size=1, max_size=6)

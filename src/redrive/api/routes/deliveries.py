@@ -6,14 +6,14 @@ import base64
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-from redrive.api.answers import Listed
-from redrive.api.door import Caller, DeliveryId
+from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import Kind, one_of, says
-from redrive.api.routes.choosing import After, Limit, Reason, Which, common
-from redrive.api.table import Row
+from redrive.api.responses import Listed
+from redrive.api.route import Row
+from redrive.api.routes.pagination import After, Limit, Reason, Which, common
 from redrive.domain.actor import Role
 from redrive.domain.delivery import Disposition
-from redrive.ledger.filters import DeliveryFilter
+from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry
 
 _STATE: Final = one_of({one.label: one for one in Disposition})

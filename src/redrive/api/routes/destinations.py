@@ -6,13 +6,13 @@ import hashlib
 from dataclasses import dataclass, replace
 from typing import Annotated, Any, Final
 
-from redrive.api.answers import Listed, Tagged
-from redrive.api.door import Caller, DestinationId, Owner, Whose
+from redrive.api.authorization import Caller, DestinationId, Owner, Whose
 from redrive.api.requests import says
-from redrive.api.routes.choosing import Paged, Reason, WhyNot, check_match, page_of
+from redrive.api.responses import Listed, Tagged
+from redrive.api.route import Row
+from redrive.api.routes.pagination import Paged, Reason, WhyNot, check_match, page_of
 from redrive.api.routes.work import Time
 from redrive.api.settings import Settings, changed
-from redrive.api.table import Row
 from redrive.domain.actor import Role
 from redrive.domain.payload import canonical_json
 from redrive.domain.values import duration_us

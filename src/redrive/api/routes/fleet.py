@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-from redrive.api.answers import Listed
-from redrive.api.door import Caller, Whose
+from redrive.api.authorization import Caller, Whose
 from redrive.api.requests import says
-from redrive.api.routes.choosing import Limit, Nothing, Paged, Past, page_of
+from redrive.api.responses import Listed
+from redrive.api.route import Row
+from redrive.api.routes.pagination import Limit, Nothing, Paged, Past, page_of
 from redrive.api.routes.work import Time
-from redrive.api.table import Row
 from redrive.doctor.diagnosis import Diagnosis
 from redrive.doctor.ledger import examine_ledger
 from redrive.domain.actor import Role
@@ -18,13 +18,13 @@ from redrive.domain.values import duration_us
 from redrive.insight.overview import Overview
 from redrive.insight.situation import Cause
 from redrive.insight.why import Because, Insight
-from redrive.ledger.figures import Figures
-from redrive.ledger.filters import HIGHEST
-from redrive.ledger.fleet import DueView, Envelopes, ListedWorker
+from redrive.ledger.queries.filters import HIGHEST
 from redrive.ledger.records import Count, Record, StatusView, TimelineEntry
-from redrive.ledger.retention import RetentionRules, RetentionView
+from redrive.ledger.stats.fairness import Figures
+from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
+from redrive.ledger.tables.retention import RetentionRules, RetentionView
 from redrive.operations.audit import AuditFilter
-from redrive.operations.changes import Change
+from redrive.operations.audit_descriptions import Change
 from redrive.operations.history import History
 
 

@@ -7,19 +7,19 @@ from collections.abc import Callable
 from dataclasses import dataclass, fields
 from typing import Annotated, Final, TypeVar
 
-from redrive.api.answers import Listed
-from redrive.api.door import AnyGate, Caller, OwnGate, Whose, seen
+from redrive.api.authorization import AnyGate, Caller, OwnGate, Whose, seen
 from redrive.api.requests import Kind, one_of, says
-from redrive.api.routes.choosing import Nothing, Paged, Reason, WhyNot, check_match, page_of
+from redrive.api.responses import Listed
+from redrive.api.route import Row
+from redrive.api.routes.pagination import Nothing, Paged, Reason, WhyNot, check_match, page_of
 from redrive.api.routes.work import Time
-from redrive.api.table import Row
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Limit, WhenFull
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight.why import Insight
-from redrive.ledger.gates import GateView
-from redrive.ledger.pauses import gate_of
+from redrive.ledger.limits.gates import GateView
+from redrive.ledger.limits.pauses import gate_of
 from redrive.ledger.records import PauseView, iso
 
 T = TypeVar("T")

@@ -5,22 +5,22 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-from redrive.api.answers import Listed, Tagged
-from redrive.api.door import Caller, RedriveId
+from redrive.api.authorization import Caller, RedriveId
 from redrive.api.requests import Kind, read_text, says
-from redrive.api.routes.choosing import After, Limit, Nothing, Reason, check_match
-from redrive.api.routes.letters import DeadOnes, selection
-from redrive.api.table import Row
+from redrive.api.responses import Listed, Tagged
+from redrive.api.route import Row
+from redrive.api.routes.dead_letters import DeadOnes, selection
+from redrive.api.routes.pagination import After, Limit, Nothing, Reason, check_match
 from redrive.domain.actor import Role
 from redrive.domain.gates import Rate
 from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import CANARY, HALT_PERCENT
 from redrive.errors import Conflict
-from redrive.ledger.redrives import RedriveView
+from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.plans import RATE, Difference, Item, Pacing
+from redrive.recovery.preview import Survey
 from redrive.recovery.releases import Reason as Why
-from redrive.recovery.survey import Survey
 
 Pace = Annotated[
     Rate,

@@ -7,15 +7,15 @@ from datetime import datetime
 from itertools import islice
 from typing import Annotated, Final
 
-from redrive.api.answers import Listed
-from redrive.api.door import Caller
+from redrive.api.authorization import Caller
 from redrive.api.errors import once
 from redrive.api.requests import says
-from redrive.api.routes.choosing import Limit, Paged, Reason, WhyNot, page_of
-from redrive.api.table import Row
+from redrive.api.responses import Listed
+from redrive.api.route import Row
+from redrive.api.routes.pagination import Limit, Paged, Reason, WhyNot, page_of
 from redrive.cleanup.check import Finding
-from redrive.cleanup.evidence import Proof, SweepView, TenantView
 from redrive.cleanup.forecast import Forecast
+from redrive.cleanup.report import Proof, SweepView, TenantView
 from redrive.cleanup.sweeps import Due
 from redrive.domain.actor import Role
 from redrive.domain.values import utc_us

@@ -9,20 +9,20 @@ from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
 from typing import Annotated, Any, Final, TypeVar
 
-from redrive.api.answers import Listed
-from redrive.api.door import Caller, EventType, Owner, Towards
+from redrive.api.authorization import Caller, EventType, Owner, Towards
 from redrive.api.errors import once
 from redrive.api.requests import Kind, says
-from redrive.api.table import Row
+from redrive.api.responses import Listed
+from redrive.api.route import Row
 from redrive.domain.actor import Role
 from redrive.domain.handlers import SWEEPS
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.key_json import read_key
 from redrive.domain.payload import canonical_json
 from redrive.domain.policy import JOBS, Jitter, OnUnknown, Policy
-from redrive.enqueue import JobSpec
-from redrive.enqueue import prepare as prepare_job
 from redrive.errors import ConfigError, InvalidInput
+from redrive.producer.job_spec import JobSpec
+from redrive.producer.job_spec import prepare as prepare_job
 from redrive.webhooks.publish import Event, is_json_type
 from redrive.webhooks.publish import prepare as prepare_event
 

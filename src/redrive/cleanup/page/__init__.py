@@ -9,8 +9,8 @@ from importlib.resources import files
 from string import Template
 from typing import Final
 
-from redrive.cleanup.evidence import Proof, SweepView, TenantView
 from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.report import Proof, SweepView, TenantView
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.units import DAY
 from redrive.ledger.times import iso, span

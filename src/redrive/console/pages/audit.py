@@ -7,13 +7,13 @@ from typing import Final
 
 from starlette.responses import Response, StreamingResponse
 
-from redrive.console import choosing
-from redrive.console.choosing import WINDOWS
-from redrive.console.visit import Visit
+from redrive.console import filters as choosing
+from redrive.console.filters import WINDOWS
+from redrive.console.request_context import Visit
 from redrive.domain.actor import Role, permit
 from redrive.domain.units import DAY
 from redrive.operations.audit import AuditFilter, csv_lines
-from redrive.operations.changes import REFUSED, Change
+from redrive.operations.audit_descriptions import REFUSED, Change
 
 ACTIONS: Final = {
     "gate": "pauses",

@@ -10,16 +10,16 @@ from typing import Final, NamedTuple
 
 from starlette.responses import RedirectResponse, Response
 
-from redrive.console import choosing
-from redrive.console.choosing import CATEGORIES, DOUBTS, WINDOWS
-from redrive.console.visit import Visit
-from redrive.console.words import DISPOSITIONS, Sign
+from redrive.console import filters as choosing
+from redrive.console.filters import CATEGORIES, DOUBTS, WINDOWS
+from redrive.console.formatting import DISPOSITIONS, Sign
+from redrive.console.request_context import Visit
 from redrive.domain.delivery import Disposition
 from redrive.domain.effect import Verdict
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, InvalidInput
-from redrive.insight.glance import Glance
-from redrive.ledger.filters import DeliveryFilter
+from redrive.insight.bounded_queries import Glance
+from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.records import NONE, Count, DeadLetterView, DeliveryView
 
 STATES: Final = {

@@ -8,18 +8,18 @@ from typing import Any, Final, NamedTuple
 
 from starlette.responses import JSONResponse, Response
 
+from redrive.console.formatting import ago, clock, dated, lasting, plural, said, sentence
 from redrive.console.pages.home import Headline
-from redrive.console.visit import Visit
-from redrive.console.words import ago, clock, dated, lasting, plural, said, sentence
+from redrive.console.request_context import Visit
 from redrive.domain.effect import Verdict
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.recovery import Facts, LeftOut, left_out
 from redrive.domain.values import check_reason
 from redrive.insight.reasons import Reason
 from redrive.insight.why import Because, Insight
-from redrive.ledger.effects import effect_of
+from redrive.ledger.queries.ambiguity import effect_of
 from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry
-from redrive.recovery.survey import Selection
+from redrive.recovery.preview import Selection
 
 _QUIET_US: Final = 60_000_000
 """A dead delivery's time until something follows is shown from so long on."""

@@ -8,18 +8,18 @@ from typing import Final, NamedTuple
 from starlette.responses import Response
 
 from redrive.console.charts import bars, lines
+from redrive.console.formatting import clock, dated, minute, plural, said, sentence, tries_again
 from redrive.console.pages.home import Headline, link, reason, sign, waiting
-from redrive.console.visit import Visit
-from redrive.console.words import clock, dated, minute, plural, said, sentence, tries_again
+from redrive.console.request_context import Visit
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.values import check_reason, duration_us
 from redrive.errors import NotFound
 from redrive.insight.overview import Overview
 from redrive.insight.situation import Does, Standing
-from redrive.ledger.gates import ANSWERS, OPERATOR, GateView
+from redrive.ledger.limits.gates import ANSWERS, OPERATOR, GateView
 from redrive.ledger.records import TimelineEntry
 from redrive.operations.history import History
-from redrive.webhooks.trust import may_set_all
+from redrive.webhooks.privileged_settings import may_set_all
 from redrive.webhooks.url import parse_url
 
 _WINDOW_US: Final = 3 * 3_600_000_000

@@ -9,9 +9,8 @@ from typing import Final, NamedTuple
 from starlette.responses import Response
 
 from redrive.console.charts import bars
-from redrive.console.choosing import NOWHERE, WINDOWS
-from redrive.console.visit import Visit
-from redrive.console.words import (
+from redrive.console.filters import NOWHERE, WINDOWS
+from redrive.console.formatting import (
     DOES,
     REFUSALS,
     REFUSES,
@@ -26,15 +25,16 @@ from redrive.console.words import (
     sentence,
     tries_again,
 )
+from redrive.console.request_context import Visit
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category
 from redrive.domain.values import duration_us
-from redrive.insight.answers import Answers
+from redrive.insight.destination_health import Answers
 from redrive.insight.overview import Overview
 from redrive.insight.situation import Cause, Does, Situation, Standing
 from redrive.insight.stuck import LONG_US, Stuck
-from redrive.ledger.filters import DeadFilter
-from redrive.ledger.pauses import gate_of
+from redrive.ledger.limits.pauses import gate_of
+from redrive.ledger.queries.filters import DeadFilter
 from redrive.ledger.records import DeadLetterView, PauseView
 
 _GROUPS: Final = {

@@ -6,7 +6,7 @@ from typing import Final
 
 from starlette.responses import Response
 
-from redrive.console.visit import Visit
+from redrive.console.request_context import Visit
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import InvalidInput
 

@@ -10,12 +10,13 @@ from typing import Any, Final, NamedTuple
 
 from starlette.responses import Response
 
-from redrive.console import choosing, late
-from redrive.console.choosing import CATEGORIES, DOUBTS, WINDOWS
+from redrive.console import background_queries as late
+from redrive.console import filters as choosing
+from redrive.console.filters import CATEGORIES, DOUBTS, WINDOWS
+from redrive.console.formatting import LEFT_OUT, dated, quoted
 from redrive.console.pages.destinations import trial
 from redrive.console.pages.redrives import checks, twice
-from redrive.console.visit import Visit
-from redrive.console.words import LEFT_OUT, dated, quoted
+from redrive.console.request_context import Visit
 from redrive.domain.actor import Role
 from redrive.domain.gates import Rate
 from redrive.domain.recovery import ATTEMPTS, LeftOut
@@ -26,7 +27,7 @@ from redrive.ledger.records import DeadCount
 from redrive.ledger.times import iso
 from redrive.operations.history import History
 from redrive.recovery.plans import RATE, Pacing
-from redrive.recovery.survey import Selection, Survey
+from redrive.recovery.preview import Selection, Survey
 
 _PRESSED_S: Final = 60
 """For how long the same form, posted again, leads to the plan that it has made."""

@@ -8,25 +8,26 @@ from typing import Final
 
 from starlette.responses import Response, StreamingResponse
 
-from redrive.console import choosing, late
+from redrive.console import background_queries as late
+from redrive.console import filters as choosing
+from redrive.console.background_queries import Task
 from redrive.console.charts import Bars, pace, portions
-from redrive.console.late import Task
+from redrive.console.formatting import LEFT_OUT, SKIPPED, ago, clock, plural, sentence
 from redrive.console.pages.home import Headline
 from redrive.console.pages.redrives import Check, bounds, sign, twice
-from redrive.console.visit import Visit
-from redrive.console.words import LEFT_OUT, SKIPPED, ago, clock, plural, sentence
+from redrive.console.request_context import Visit
 from redrive.domain.actor import Role, permit
 from redrive.domain.gates import Rate
 from redrive.domain.recovery_rules import is_same_person
 from redrive.domain.release import State
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.overview import Overview
-from redrive.ledger.filters import AuditFilter
-from redrive.ledger.redrives import RedriveView
+from redrive.ledger.queries.filters import AuditFilter
+from redrive.ledger.tables.redrives import RedriveView
 from redrive.operations.audit import csv_lines
-from redrive.operations.changes import Change
+from redrive.operations.audit_descriptions import Change
 from redrive.recovery.plans import Item
-from redrive.recovery.survey import Group
+from redrive.recovery.preview import Group
 
 _PAGE: Final = 1_000
 _STILL_DEAD: Final = ("held", "expired", "elsewhere")

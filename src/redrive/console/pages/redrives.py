@@ -8,11 +8,11 @@ from typing import Final, NamedTuple
 from starlette.responses import Response
 
 from redrive.console.charts import portions
-from redrive.console.visit import Visit
-from redrive.console.words import AWAITS, REDRIVES, Sign, dated, plural, sentence
+from redrive.console.formatting import AWAITS, REDRIVES, Sign, dated, plural, sentence
+from redrive.console.request_context import Visit
 from redrive.domain.release import State
-from redrive.ledger.redrives import RedriveView
-from redrive.recovery.survey import Group, Survey
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.recovery.preview import Group, Survey
 
 _PAGE: Final = 50
 _ASKED: Final = 20

@@ -8,16 +8,16 @@ from typing import Any, Final
 from starlette.responses import Response
 
 from redrive.console.pages.destinations import gate_at
-from redrive.console.visit import Visit
+from redrive.console.request_context import Visit
 from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.values import check_reason, duration_us
 from redrive.errors import ConfigError, Conflict, InvalidInput, NotFound
-from redrive.ledger.gates import GateView
+from redrive.ledger.limits.gates import GateView
 from redrive.ledger.times import span
 from redrive.webhooks.destinations import Destination
+from redrive.webhooks.privileged_settings import may_set_all, permit_settings
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
-from redrive.webhooks.trust import may_set_all, permit_settings
 from redrive.webhooks.url import parse_url
 
 _TIMES: Final = {"max_age": "Given up after", "base": "First wait", "cap": "Longest wait"}

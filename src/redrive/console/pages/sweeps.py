@@ -9,10 +9,10 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
-from redrive.cleanup.evidence import SweepView, TenantView
+from redrive.cleanup.report import SweepView, TenantView
+from redrive.console.formatting import Sign, ago, clock, lasting, plural, sentence
 from redrive.console.pages.home import Headline
-from redrive.console.visit import Visit
-from redrive.console.words import Sign, ago, clock, lasting, plural, sentence
+from redrive.console.request_context import Visit
 from redrive.domain.actor import Role, permit
 from redrive.domain.handlers import SWEEP
 from redrive.domain.schedule import CatchUp, Schedule, instant

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from starlette.responses import Response
 
+from redrive.console.formatting import Sign, ago, plural
 from redrive.console.pages.home import Headline
-from redrive.console.visit import Visit
-from redrive.console.words import Sign, ago, plural
+from redrive.console.request_context import Visit
 from redrive.domain.actor import Role, permit
 from redrive.insight.overview import Overview
 from redrive.insight.why import Insight
-from redrive.ledger.fleet import ListedWorker
+from redrive.ledger.stats.fleet import ListedWorker
 
 RUNNING, SILENT, GONE = Sign("run", "run", "running"), Sign("warn", "warn", "silent"), Sign("dead", "bad", "gone")
 

@@ -11,8 +11,8 @@ from typing import Any, Final, TypeVar
 from redrive.domain import identity
 from redrive.domain.delivery import Decided, Enqueued, NewDelivery, NewEvent, Published
 from redrive.domain.policy import Policy
-from redrive.ledger.admission import ENGINES_PATH, refusal_of
 from redrive.ledger.base import Accept, Order, Publish
+from redrive.ledger.limits.admission import ENGINES_PATH, refusal_of
 from redrive.ledger.postgres.statements import array
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Params, Tx

@@ -1,4 +1,4 @@
-"""Closing on PostgreSQL: plain successes in one statement for each kind, the rest by :mod:`redrive.ledger.close`."""
+"""Recording outcomes on PostgreSQL: successes in bulk, others through :mod:`redrive.ledger.lifecycle.close`."""
 
 from __future__ import annotations
 
@@ -7,11 +7,10 @@ from typing import Final
 
 from redrive.domain.delivery import AFTER_SUCCESS, Closed, Closing
 from redrive.domain.outcome import SUCCESS, Flag, OutcomeKind
-from redrive.ledger.close import StateRow, close_one, lock_blocked_gates
+from redrive.ledger.lifecycle.close import StateRow, close_one, lock_blocked_gates
 from redrive.ledger.postgres.statements import array
 from redrive.ledger.postgres.tx import PostgresTx
-from redrive.ledger.query_plans import steady
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import sql, steady
 
 _DUPLICATE: Final = Flag.RECEIVER_DUPLICATE.value
 Group = tuple[OutcomeKind, str, int | None, int]

@@ -20,13 +20,13 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from typing import Any, Final, Protocol, TypeVar
 
-from redrive import fork
-from redrive.daemon import DaemonExecutor, start_thread
 from redrive.errors import LedgerBusy, LedgerError
 from redrive.ledger.base import Accept, Order
 from redrive.ledger.postgres.accept import keys_of, size
-from redrive.ledger.postgres.orders import PendingOrder
+from redrive.ledger.postgres.batch_writer import PendingOrder
 from redrive.ledger.postgres.transact import PATIENCE_S
+from redrive.process import fork
+from redrive.process.threads import DaemonExecutor, start_thread
 
 R = TypeVar("R")
 MOST_ITEMS: Final = 2000

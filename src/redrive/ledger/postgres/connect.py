@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 from weakref import WeakSet
 
-from redrive import fork
 from redrive.errors import (
     ConfigError,
     EnvironmentMismatch,
@@ -27,6 +26,7 @@ from redrive.errors import (
     RedriveError,
 )
 from redrive.ledger.postgres.statements import text_of
+from redrive.process import fork
 
 if TYPE_CHECKING:
     import psycopg

@@ -9,11 +9,11 @@ import time
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from redrive import fork
-from redrive.daemon import DaemonExecutor
 from redrive.errors import LedgerBusy, LedgerError
 from redrive.ledger.postgres.connect import PostgresUrl, connect, lost, refusal, translate
 from redrive.ledger.postgres.statements import text_of
+from redrive.process import fork
+from redrive.process.threads import DaemonExecutor
 
 if TYPE_CHECKING:
     import psycopg

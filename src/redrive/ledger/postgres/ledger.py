@@ -10,8 +10,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from typing import Any, Final, TypeVar
 
-from redrive import fork
-from redrive.daemon import DaemonExecutor
 from redrive.domain import identity
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.delivery import Closed, Closing, Enqueued, Lease, NewDelivery
@@ -19,24 +17,26 @@ from redrive.domain.policy import Policy
 from redrive.domain.ports import LIVE_US, Claimed, Extended, Grant, Granted, Reaped, Wants, at_once, unheard
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import EnvironmentMismatch, InvalidInput, LedgerError
-from redrive.ledger import policies
-from redrive.ledger import reap as reaping
-from redrive.ledger import report as reporting
-from redrive.ledger.admission import ENGINES_PATH
 from redrive.ledger.base import Order
+from redrive.ledger.lifecycle import reap as reaping
+from redrive.ledger.lifecycle import worker_report as reporting
+from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.postgres import accept
+from redrive.ledger.postgres.batch_writer import OrderWriter
 from redrive.ledger.postgres.callers import Callers, begun
 from redrive.ledger.postgres.coalesce import Coalescer
 from redrive.ledger.postgres.connect import PostgresUrl, connect, leave_to_parent, translated
-from redrive.ledger.postgres.hot import HotPath
-from redrive.ledger.postgres.look import Looks
+from redrive.ledger.postgres.hot_path import HotPath
 from redrive.ledger.postgres.migrate import check
 from redrive.ledger.postgres.notify import Notifier
-from redrive.ledger.postgres.orders import OrderWriter
+from redrive.ledger.postgres.polling import Looks
 from redrive.ledger.postgres.transact import KEPT, Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import policies
 from redrive.ledger.tx import Operation, Tx
+from redrive.process import fork
+from redrive.process.threads import DaemonExecutor
 
 T = TypeVar("T")
 R = TypeVar("R")

@@ -8,14 +8,14 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from redrive import failpoint
 from redrive.errors import InvalidInput, LedgerError, LedgerUnavailable
-from redrive.failpoint import hit
 from redrive.ledger.postgres.connect import PostgresUrl, lost
 from redrive.ledger.postgres.connections import Connections
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Operation
+from redrive.process import failpoint
+from redrive.process.failpoint import hit
 
 if TYPE_CHECKING:
     import psycopg

@@ -10,9 +10,10 @@ from redrive.domain import identity
 from redrive.domain.delivery import NewDelivery, Refusal
 from redrive.domain.gates import Gate, GateKind, WhenFull
 from redrive.errors import TooMuchWaiting
-from redrive.ledger import admission, registry
+from redrive.ledger.limits import admission
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import Tx
+from redrive.ledger.tables import destinations as registry
 
 
 class _Line(NamedTuple):

@@ -1,4 +1,4 @@
-"""Closing on SQLite: plain successes in bulk, the rest by the rules of :mod:`redrive.ledger.close`."""
+"""Closing on SQLite: plain successes in bulk, the rest by the rules of :mod:`redrive.ledger.lifecycle.close`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Final
 
 from redrive.domain.delivery import AFTER_SUCCESS, Closed, Closing
 from redrive.domain.outcome import SUCCESS, Flag
-from redrive.ledger.close import close_one
+from redrive.ledger.lifecycle.close import close_one
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
 

@@ -16,8 +16,8 @@ from redrive.domain.delivery import REPEATS_LISTED, Decided, Enqueued, NewDelive
 from redrive.domain.metrics import REPEAT
 from redrive.domain.policy import Policy
 from redrive.errors import Conflict
-from redrive.ledger.admission import ENGINES_PATH
 from redrive.ledger.base import FanOutOf
+from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.admit import admit, count_refused
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import Params, Tx

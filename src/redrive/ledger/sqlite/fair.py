@@ -17,10 +17,10 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from redrive.domain import gates
-from redrive.domain.deal import dealt
 from redrive.domain.gates import GateKind
 from redrive.domain.ports import Wants
-from redrive.ledger.rota import Rota
+from redrive.domain.round_robin import dealt
+from redrive.ledger.lifecycle.round_robin import Rota
 from redrive.ledger.sqlite.gating import GateRow, Gating
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx

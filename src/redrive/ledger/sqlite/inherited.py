@@ -14,8 +14,8 @@ import struct
 from pathlib import Path
 from typing import Final
 
-from redrive import fork
 from redrive.errors import InvalidInput, LedgerError
+from redrive.process import fork
 
 _FILE: Final = (510, 0x40000002)
 _MEMORY: Final = (1, 128)

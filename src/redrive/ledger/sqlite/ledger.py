@@ -13,7 +13,6 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from redrive import fork
 from redrive.domain import identity
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.delivery import Closed, Closing, Enqueued, Lease, NewDelivery
@@ -21,13 +20,11 @@ from redrive.domain.policy import Policy
 from redrive.domain.ports import LIVE_US, Claimed, Extended, Grant, Granted, Reaped, Wants, at_once, unheard
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import LedgerError, LedgerReadOnly
-from redrive.fork import GATE
-from redrive.ledger import policies
-from redrive.ledger import reap as reaping
-from redrive.ledger import report as reporting
-from redrive.ledger.admission import ENGINES_PATH
 from redrive.ledger.base import Accept, Order, Publish
-from redrive.ledger.leftover import Leftovers
+from redrive.ledger.lifecycle import reap as reaping
+from redrive.ledger.lifecycle import worker_report as reporting
+from redrive.ledger.lifecycle.cancelled_claims import Leftovers
+from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.migrate import Migration
 from redrive.ledger.sqlite import close as closing
 from redrive.ledger.sqlite import enqueue, migrate
@@ -40,8 +37,11 @@ from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.structure import damage
 from redrive.ledger.sqlite.tx import RawTx, Tx
 from redrive.ledger.sqlite.writer import Operation, Writer
+from redrive.ledger.tables import policies
 from redrive.ledger.tx import Operation as AnyOperation
 from redrive.ledger.tx import Tx as AnyTx
+from redrive.process import fork
+from redrive.process.fork import GATE
 
 T = TypeVar("T")
 R = TypeVar("R")

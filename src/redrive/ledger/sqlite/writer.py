@@ -20,11 +20,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, Generic, TypeVar
 
-from redrive import fork
-from redrive.daemon import start_thread
 from redrive.errors import LedgerError
-from redrive.failpoint import hit
-from redrive.fork import GATE
 from redrive.ledger.sqlite import connect as connecting
 from redrive.ledger.sqlite.checkpoint import checkpoint, is_as_long
 from redrive.ledger.sqlite.clock import ALARM_US, LedgerClock
@@ -32,6 +28,10 @@ from redrive.ledger.sqlite.connect import connect_ledger, translate
 from redrive.ledger.sqlite.inherited import check_lock
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
+from redrive.process import fork
+from redrive.process.failpoint import hit
+from redrive.process.fork import GATE
+from redrive.process.threads import start_thread
 
 T = TypeVar("T")
 Operation = Callable[[RawTx, int], T]

@@ -2,7 +2,7 @@
 
 llhttp (httptools) parses; what it would let through and we would not is checked here: message framing
 that two readers could read differently, HTTP versions, bytes that nobody asked for. A head that either refuses
-is read by :mod:`~redrive.webhooks.sender.odd_head`, since its status counts all the same. RFC 9112 numbers the
+is read by :mod:`~redrive.webhooks.sender.lenient_parser`, since its status counts all the same. RFC 9112 numbers the
 sections.
 
 The exchange has one future. It resolves with a :class:`Response` once the head is whole and the body has
@@ -16,17 +16,15 @@ import errno
 import select
 import socket
 import ssl
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import Any, Final, NamedTuple, cast
 
 import httptools
 
 from redrive.webhooks.observation import Failure, Fault, Observation, Phase, Response
-from redrive.webhooks.sender.odd_head import MAX_INTERIM, NoHead, read_odd_head
+from redrive.webhooks.sender.lenient_parser import MAX_INTERIM, NoHead, read_odd_head
+from redrive.webhooks.sender.owner import Owner
 from redrive.webhooks.sender.request import Prepared, Request
 from redrive.webhooks.sender.tls import tls_code
-
-if TYPE_CHECKING:
-    from redrive.webhooks.sender.pool import Pool, Pools
 
 NEVER: Final = float("inf")
 _NO_BODY = frozenset((204, 304))
@@ -88,7 +86,7 @@ class Connection(asyncio.Protocol):
         "waiter",
     )
 
-    def __init__(self, pools: Pools, pool: Pool, sock: socket.socket, *, secure: bool) -> None:
+    def __init__(self, pools: Owner[Connection], pool: Any, sock: socket.socket, *, secure: bool) -> None:
         self.pools = pools
         self.pool = pool
         self.secure = secure

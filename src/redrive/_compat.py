@@ -1,0 +1,192 @@
+"""Old module paths, resolved to the modules that replaced them.
+
+An old path and its new path give the same module object, so ``isinstance``, old pickles and ``mock.patch`` keep
+working. No warning is emitted, because applications may treat warnings as errors. ``hatch_build.py`` generates a type
+stub for each row.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from types import CodeType, ModuleType
+from typing import Any, Final
+
+MOVED: Final[dict[str, str]] = {
+    "redrive.accepting": "redrive.app",
+    "redrive.api.answers": "redrive.api.responses",
+    "redrive.api.door": "redrive.api.authorization",
+    "redrive.api.routes.choosing": "redrive.api.routes.pagination",
+    "redrive.api.routes.letters": "redrive.api.routes.dead_letters",
+    "redrive.api.site": "redrive.api.application",
+    "redrive.api.table": "redrive.api.router",
+    "redrive.background": "redrive.runtime.periodic",
+    "redrive.cleaning": "redrive.runtime.sweep_handlers",
+    "redrive.cleanup.division": "redrive.cleanup.custom_partitions",
+    "redrive.cleanup.evidence": "redrive.cleanup.report",
+    "redrive.cleanup.own": "redrive.cleanup.ledger_retention",
+    "redrive.cleanup.trial": "redrive.cleanup.hold_check",
+    "redrive.cli.accept": "redrive.cli.commands.enqueue",
+    "redrive.cli.audit": "redrive.cli.commands.audit",
+    "redrive.cli.backup": "redrive.cli.commands.backup",
+    "redrive.cli.dead": "redrive.cli.commands.dead",
+    "redrive.cli.delivery": "redrive.cli.commands.delivery",
+    "redrive.cli.destination": "redrive.cli.commands.destination",
+    "redrive.cli.doctor": "redrive.cli.commands.doctor",
+    "redrive.cli.envelope": "redrive.cli.commands.envelope",
+    "redrive.cli.letters": "redrive.cli.commands.dead_resolve",
+    "redrive.cli.limit": "redrive.cli.commands.limit",
+    "redrive.cli.metrics": "redrive.cli.commands.metrics",
+    "redrive.cli.pause": "redrive.cli.commands.pause",
+    "redrive.cli.plan": "redrive.cli.commands.plan",
+    "redrive.cli.purge": "redrive.cli.commands.purge",
+    "redrive.cli.redrives": "redrive.cli.commands.redrive_output",
+    "redrive.cli.registering": "redrive.cli.destination_setup",
+    "redrive.cli.release": "redrive.cli.commands.release",
+    "redrive.cli.replay": "redrive.cli.commands.replay",
+    "redrive.cli.retention": "redrive.cli.commands.retention",
+    "redrive.cli.schedule": "redrive.cli.commands.schedule",
+    "redrive.cli.schema": "redrive.cli.commands.schema",
+    "redrive.cli.setup": "redrive.cli.commands.setup",
+    "redrive.cli.status": "redrive.cli.commands.status",
+    "redrive.cli.sweep": "redrive.cli.commands.sweep",
+    "redrive.cli.timeline": "redrive.cli.commands.timeline",
+    "redrive.cli.token": "redrive.cli.commands.token",
+    "redrive.cli.verify": "redrive.cli.commands.verify",
+    "redrive.cli.why": "redrive.cli.commands.why",
+    "redrive.cli.work": "redrive.cli.commands.worker",
+    "redrive.config": "redrive.config.settings",
+    "redrive.config_values": "redrive.config.parsers",
+    "redrive.console.choosing": "redrive.console.filters",
+    "redrive.console.failing": "redrive.console.error_page",
+    "redrive.console.late": "redrive.console.background_queries",
+    "redrive.console.pages.signs": "redrive.console.pages.legend",
+    "redrive.console.scraping": "redrive.console.metrics",
+    "redrive.console.site": "redrive.console.application",
+    "redrive.console.visit": "redrive.console.request_context",
+    "redrive.console.words": "redrive.console.formatting",
+    "redrive.daemon": "redrive.process.threads",
+    "redrive.doctor.doubles": "redrive.doctor.duplicates",
+    "redrive.domain.deal": "redrive.domain.round_robin",
+    "redrive.due": "redrive.runtime.backlog",
+    "redrive.effects": "redrive.runtime.job_ledger",
+    "redrive.enqueue": "redrive.producer.job_spec",
+    "redrive.failpoint": "redrive.process.failpoint",
+    "redrive.fork": "redrive.process.fork",
+    "redrive.handlers": "redrive.runtime.registry",
+    "redrive.insight.answers": "redrive.insight.destination_health",
+    "redrive.insight.glance": "redrive.insight.bounded_queries",
+    "redrive.ledger.admission": "redrive.ledger.limits.admission",
+    "redrive.ledger.audit": "redrive.ledger.tables.audit",
+    "redrive.ledger.chain": "redrive.ledger.integrity.audit_chain",
+    "redrive.ledger.clock": "redrive.ledger.statements",
+    "redrive.ledger.close": "redrive.ledger.lifecycle.close",
+    "redrive.ledger.counters": "redrive.ledger.tables.counters",
+    "redrive.ledger.credentials": "redrive.ledger.limits.credentials",
+    "redrive.ledger.criteria": "redrive.ledger.queries.criteria",
+    "redrive.ledger.deaths": "redrive.ledger.lifecycle.dead_letter_log",
+    "redrive.ledger.doubts": "redrive.ledger.stats.in_doubt",
+    "redrive.ledger.effects": "redrive.ledger.queries.ambiguity",
+    "redrive.ledger.entries": "redrive.ledger.tables.history",
+    "redrive.ledger.evidence": "redrive.ledger.integrity.dead_letters",
+    "redrive.ledger.figures": "redrive.ledger.stats.fairness",
+    "redrive.ledger.filters": "redrive.ledger.queries.filters",
+    "redrive.ledger.fleet": "redrive.ledger.stats.fleet",
+    "redrive.ledger.fold": "redrive.ledger.integrity.fold",
+    "redrive.ledger.gate_upkeep": "redrive.ledger.maintenance.gate_cleaner",
+    "redrive.ledger.gated_work": "redrive.ledger.stats.throttled",
+    "redrive.ledger.gates": "redrive.ledger.limits.gates",
+    "redrive.ledger.gauges": "redrive.ledger.stats.gauges",
+    "redrive.ledger.halting": "redrive.ledger.lifecycle.halt",
+    "redrive.ledger.leftover": "redrive.ledger.lifecycle.cancelled_claims",
+    "redrive.ledger.load": "redrive.ledger.stats.load",
+    "redrive.ledger.lookup": "redrive.ledger.queries.builder",
+    "redrive.ledger.maintenance": "redrive.ledger.maintenance.election",
+    "redrive.ledger.names": "redrive.ledger.limits.gate_names",
+    "redrive.ledger.old_cursors": "redrive.ledger.queries.legacy_cursors",
+    "redrive.ledger.pace": "redrive.ledger.limits.adaptive_rate",
+    "redrive.ledger.pauses": "redrive.ledger.limits.pauses",
+    "redrive.ledger.policies": "redrive.ledger.tables.policies",
+    "redrive.ledger.postgres.hot": "redrive.ledger.postgres.hot_path",
+    "redrive.ledger.postgres.look": "redrive.ledger.postgres.polling",
+    "redrive.ledger.postgres.orders": "redrive.ledger.postgres.batch_writer",
+    "redrive.ledger.postgres.turns": "redrive.ledger.postgres.round_robin",
+    "redrive.ledger.purge": "redrive.ledger.maintenance.purge",
+    "redrive.ledger.query_plans": "redrive.ledger.statements",
+    "redrive.ledger.reap": "redrive.ledger.lifecycle.reap",
+    "redrive.ledger.redrives": "redrive.ledger.tables.redrives",
+    "redrive.ledger.registry": "redrive.ledger.tables.destinations",
+    "redrive.ledger.repair": "redrive.ledger.integrity.clock_repair",
+    "redrive.ledger.report": "redrive.ledger.lifecycle.worker_report",
+    "redrive.ledger.retention": "redrive.ledger.tables.retention",
+    "redrive.ledger.rota": "redrive.ledger.lifecycle.round_robin",
+    "redrive.ledger.schedule_timing": "redrive.ledger.tables.schedule_timing",
+    "redrive.ledger.schedules": "redrive.ledger.tables.schedules",
+    "redrive.ledger.schema": "redrive.ledger.queries.schema",
+    "redrive.ledger.search": "redrive.ledger.queries.search",
+    "redrive.ledger.status": "redrive.ledger.stats.status",
+    "redrive.ledger.switched": "redrive.ledger.limits.destination_state",
+    "redrive.ledger.timeline": "redrive.ledger.queries.timeline",
+    "redrive.ledger.verify": "redrive.ledger.integrity.verify",
+    "redrive.limits": "redrive.config.limits",
+    "redrive.operations.changes": "redrive.operations.audit_descriptions",
+    "redrive.operations.desk": "redrive.operations.operator_api",
+    "redrive.operations.refusals": "redrive.auth.denials",
+    "redrive.operations.tokens": "redrive.auth.tokens",
+    "redrive.operations.visitors": "redrive.auth.resolver",
+    "redrive.producer": "redrive.producer.producer",
+    "redrive.recovery.letters": "redrive.recovery.dead_letters",
+    "redrive.recovery.limits": "redrive.operations.limits",
+    "redrive.recovery.naming": "redrive.operations.naming",
+    "redrive.recovery.operations": "redrive.operations.operator_api",
+    "redrive.recovery.pausing": "redrive.operations.pausing",
+    "redrive.recovery.survey": "redrive.recovery.preview",
+    "redrive.rejections": "redrive.producer.rejections",
+    "redrive.results": "redrive.producer.results",
+    "redrive.running": "redrive.runtime.runner",
+    "redrive.webhooks.sender.odd_head": "redrive.webhooks.sender.lenient_parser",
+    "redrive.webhooks.trust": "redrive.webhooks.privileged_settings",
+    "redrive.worker.garbage": "redrive.runtime.gc_tuning",
+    "redrive.worker.processes": "redrive.runtime.supervisor",
+    "redrive.worker.quiet": "redrive.worker.exclusive",
+    "redrive.worker.script": "redrive.runtime.main_guard",
+    "redrive.worker.solo": "redrive.runtime.isolation",
+}
+
+
+class _Aliases:
+    """A finder and loader. It is consulted last, so a real module or package of the old name wins."""
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        return ModuleSpec(name, self) if name in MOVED else None  # type: ignore[arg-type]
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        name = module.__name__
+        # A thread that imports the same path meanwhile may be handed this placeholder.
+        vars(module)["__getattr__"] = forward(name)
+        sys.modules[name] = import_module(MOVED[name])
+
+    def get_code(self, name: str) -> CodeType:
+        """Return code that runs the new module, for ``python -m``."""
+        return compile(f"import runpy; runpy.run_module({MOVED[name]!r}, None, '__main__', True)", name, "exec")
+
+
+def forward(old: str) -> Callable[[str], Any]:
+    """Return a module ``__getattr__`` that reads from the module that replaced ``old``."""
+
+    def lookup(name: str) -> Any:
+        if name == "__all__":
+            return [each for each in vars(import_module(MOVED[old])) if not each.startswith("_")]
+        if name.startswith("__") or f"{old}.{name}" in MOVED.values():
+            raise AttributeError(f"module {old!r} has no attribute {name!r}")
+        return getattr(import_module(MOVED[old]), name)
+
+    return lookup
+
+
+sys.meta_path.append(_Aliases())

@@ -1,0 +1,255 @@
+"""The API as an ASGI application: reading requests, handing them to their routes, and answering."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import logging
+import secrets
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+from starlette.routing import Route, Router
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from redrive.api import errors
+from redrive.api.authorization import Caller, admit
+from redrive.api.openapi import openapi
+from redrive.api.quota import Quota
+from redrive.api.requests import from_query
+from redrive.api.responses import Tagged, told
+from redrive.api.router import BELOW, Row, routes
+from redrive.auth.denials import Refusals
+from redrive.auth.resolver import ResolveActor, from_own_page, resolved
+from redrive.domain.actor import Actor
+from redrive.domain.gates import Rate
+from redrive.domain.payload import parse_json_bytes
+from redrive.domain.text import as_utf8
+from redrive.errors import Forbidden, NotFound, PayloadInvalid, PayloadTooLarge, RedriveError, Unauthenticated
+
+if TYPE_CHECKING:
+    from redrive.app import Redrive
+
+_log = logging.getLogger("redrive.api")
+_REFUSAL: Final = 50
+"""Requests that a refused one counts for: it is written into the audit, for good."""
+_LOOKERS: Final = 4
+"""Tokens that are looked up at once: a ledger keeps few connections open, and opening one takes far longer."""
+_MIB: Final = 1024 * 1024
+_HEADERS: Final = {"cache-control": "no-store", "x-content-type-options": "nosniff"}
+
+
+class Api:
+    """The API of an application, for a server of its own or mounted under any path of another.
+
+    Each caller may make as many requests as ``rate`` says. ``most_bytes`` is the largest body. ``resolve_actor`` takes
+    a request and says who asks, by what the application around it knows; where that is nobody, a token does.
+    ``origin``, as ``https://ops.example.com``, is needed only where a proxy changes the Host header.
+    """
+
+    def __init__(
+        self,
+        app: Redrive,
+        *,
+        resolve_actor: ResolveActor | None = None,
+        origin: str | None = None,
+        rate: str = "1000/s",
+        most_bytes: int | None = None,
+    ) -> None:
+        self._app = app
+        self._resolve = resolve_actor
+        self._origin = origin
+        self._quota = Quota(Rate.parse(rate))
+        self._refusals = Refusals(app)
+        self._most_bytes = most_bytes or max(8 * _MIB, 2 * app.max_payload_bytes)
+        self._own: dict[str, Redrive] = {}
+        self._lookers = ThreadPoolExecutor(_LOOKERS, "redrive-api-tokens")
+        paths: dict[str, dict[str, Row]] = {}
+        for row in routes():
+            paths.setdefault(row.path, {})[row.method] = row
+        named_first = sorted(paths, key=lambda path: [part.startswith("{") for part in path.split("/")])
+        found = [Route(BELOW + path, _Endpoint(self, paths[path])) for path in named_first]
+        public = [Route(f"{BELOW}/openapi.json", _described), Route(f"{BELOW}/errors/{{code}}", _explained)]
+        self._router = Router([*public, *found], redirect_slashes=False, default=_nothing)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await self._router(scope, receive, send)
+
+    async def answer(self, request: Request, by_method: Mapping[str, Row]) -> Response:
+        """The answer, whatever goes wrong."""
+        caller: Caller | None = None
+        try:
+            with self._quota.place():
+                row = by_method.get("GET" if request.method == "HEAD" else request.method)
+                if row is None:
+                    raise errors.NoSuchMethod(f"{request.url.path[:200]} does not know that method")
+                guest = None if self._resolve is None else await resolved(self._resolve, request)
+                caller = self._on_record(request, await self._holder(request) if guest is None else _here(guest))
+                if guest is not None and row.method != "GET":
+                    self._check_page(request)
+                admit(caller, row.role, of_tenants=row.of_tenants, of_events=row.of_events)
+                return _answered(await self._act(request, row, caller))
+        except errors.NoSuchMethod as exc:
+            return refused(request, exc, allow=", ".join(sorted(by_method)))
+        except Forbidden as exc:
+            if caller is not None:
+                with contextlib.suppress(errors.TooManyRequests):
+                    self._quota.charge(caller.actor, _REFUSAL)
+                await run_in_threadpool(self._put_on_record, caller, f"{request.method} {request.url.path}", exc)
+            return refused(request, exc)
+        except RedriveError as exc:
+            return refused(request, exc)
+        except ClientDisconnect:
+            return Response(status_code=400)  # nobody reads it
+        except Exception as exc:
+            number = secrets.token_hex(6)
+            _log.exception("request %s: unexpected %s", number, type(exc).__name__)
+            return refused(request, errors.Internal(f"redrive failed; its log has this as request {number}"))
+
+    def _check_page(self, request: Request) -> None:
+        """Raises :class:`Forbidden` for what another site has sent: a browser adds its cookies, by which the
+        application around this may know who asks, to that too. No site can add a token.
+        """
+        if from_own_page(request.headers, self._origin) is False:
+            raise Forbidden("another site sent this", param="origin", hint="send it from a page of the same address")
+
+    async def _holder(self, request: Request) -> Actor:
+        """Whoever the request's token is for."""
+        scheme, _, secret = request.headers.get("authorization", "").partition(" ")
+        if scheme.lower() != "bearer" or not secret.strip():
+            raise Unauthenticated(
+                "say who asks: Authorization: Bearer TOKEN",
+                param="authorization",
+                hint="redrive token create makes one",
+            )
+        looking = asyncio.get_running_loop().run_in_executor(self._lookers, self._app.tokens.actor, secret.strip())
+        return await looking
+
+    def _on_record(self, request: Request, actor: Actor) -> Caller:
+        self._quota.charge(actor)
+        app = self._own.get(actor)
+        if app is None or app.ledger is not self._app.ledger:
+            if len(self._own) >= 1_000:
+                self._own.clear()
+            app = self._own[str(actor)] = self._app.on_record("api", f"api:{actor}"[:200].rstrip())
+        return Caller(app, actor, request.headers.get("if-match"))
+
+    def _put_on_record(self, caller: Caller, doing: str, exc: Forbidden) -> None:
+        try:
+            self._refusals.tell(caller.actor, doing[:200], exc.message)
+        except RedriveError as failed:
+            _log.warning("a refusal is not in the audit: %s", failed)
+
+    async def _act(self, request: Request, row: Row, caller: Caller) -> Any:
+        given = await self._given(request, row)
+        if row.is_async:
+            return await row.act(caller, row.fields.read(given, "", caller))
+        return await run_in_threadpool(lambda: row.act(caller, row.fields.read(given, "", caller)))
+
+    async def _given(self, request: Request, row: Row) -> dict[str, Any]:
+        """What the request holds, as one object of JSON."""
+        if row.method == "GET":
+            given = from_query(row.fields.shapes, request.query_params.multi_items())
+        else:
+            given = await self._body(request, empty=set(row.fields.required) <= set(row.in_path))
+        path = request.path_params
+        if twice := given.keys() & path.keys():
+            raise errors.BadRequest(f"the path says {min(twice)} already", param=min(twice))
+        return {**given, **path}
+
+    async def _body(self, request: Request, *, empty: bool) -> dict[str, Any]:
+        body = bytearray()
+        async for chunk in request.stream():
+            body += chunk
+            if len(body) > self._most_bytes:
+                raise PayloadTooLarge(f"a body holds {self._most_bytes:,} bytes at most", hint="send it in parts")
+        if not body and empty:
+            return {}
+        if request.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/json":
+            raise errors.NotJson("the body must be JSON, with Content-Type: application/json", param="content-type")
+        try:
+            found = parse_json_bytes(as_utf8(bytes(body)), unique_keys=True)
+        except PayloadInvalid as exc:
+            raise errors.BadRequest(exc.message.replace("the payload", "the body", 1)) from None
+        if not isinstance(found, dict):
+            raise errors.BadRequest("the body must be an object")
+        return found
+
+
+def _here(guest: Actor) -> Actor:
+    """The same, on record as asking over the API: the console may have the same function."""
+    return Actor(guest, guest.role, "api", guest.tenants, guest.event_types)
+
+
+class _Endpoint:
+    """All methods of one path."""
+
+    def __init__(self, api: Api, by_method: Mapping[str, Row]) -> None:
+        self._api = api
+        self._by_method = by_method
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        response = await self._api.answer(Request(scope, receive, send), self._by_method)
+        await response(scope, receive, send)
+
+
+def _answered(found: Any) -> Response:
+    headers = dict(_HEADERS)
+    if isinstance(found, Tagged):
+        headers["etag"] = found.etag
+        found = found.value
+    return _json(told(found), 200, headers)
+
+
+def refused(request: Request, exc: RedriveError, **more: str) -> Response:
+    """The answer that says what went wrong."""
+    below = str(request.scope.get("root_path", "")).rstrip("/") + BELOW
+    return _json(errors.document(exc, below), exc.http_status, {**_HEADERS, **dict(errors.headers(exc)), **more})
+
+
+def _json(value: Any, status: int, headers: Mapping[str, str]) -> Response:
+    body = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
+    return Response(body, status, headers, "application/json")
+
+
+@cache
+def _description(root: str) -> bytes:
+    """Made once: anybody may ask for it."""
+    return json.dumps(openapi(root), ensure_ascii=False, separators=(",", ":")).encode()
+
+
+async def _described(request: Request) -> Response:
+    root = str(request.scope.get("root_path", "")).rstrip("/")
+    return Response(_description(root), 200, _HEADERS, "application/json")
+
+
+async def _explained(request: Request) -> Response:
+    try:
+        return _json(errors.explained(request.path_params["code"]), 200, _HEADERS)
+    except NotFound as exc:
+        return refused(request, exc)
+
+
+async def _nothing(scope: Scope, receive: Receive, send: Send) -> None:
+    if scope["type"] == "http":
+        request = Request(scope, receive, send)
+        response = refused(request, NotFound("there is no such path", hint=f"{BELOW}/openapi.json has those there are"))
+        await response(scope, receive, send)
+    elif scope["type"] == "websocket":
+        await send({"type": "websocket.close", "code": 1000})
+
+
+def beside(api: ASGIApp, site: ASGIApp) -> ASGIApp:
+    """One application of two: the API for its own paths, and the site for all others."""
+
+    async def serve(scope: Scope, receive: Receive, send: Send) -> None:
+        path = str(scope.get("path", "")).removeprefix(str(scope.get("root_path", "")))
+        await (api if path.startswith("/api/") else site)(scope, receive, send)
+
+    return serve

@@ -1,0 +1,158 @@
+"""Dead letters: what was given up on, and why; and closing those that are not to come back as they are."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated, Any, Final
+
+from redrive.api.authorization import Caller, DeliveryId
+from redrive.api.requests import says
+from redrive.api.responses import Listed
+from redrive.api.route import Row
+from redrive.api.routes.pagination import Limit, Reason, Which, common
+from redrive.api.routes.work import decoded
+from redrive.domain.actor import Role
+from redrive.domain.delivery import Cause, DeadLetterState
+from redrive.domain.recovery import MAX_GENERATIONS
+from redrive.errors import Conflict, InvalidInput
+from redrive.ledger.queries.criteria import CHOOSING, DeadFilter
+from redrive.ledger.records import DeadCount, DeadLetterView
+from redrive.recovery.preview import Selection
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeadOnes(Which):
+    """Which dead letters."""
+
+    cause: Annotated[Cause | None, says("Why it was given up on")] = None
+    status: Annotated[int | None, says("Last answered with this: 404", minimum=0, maximum=999)] = None
+    generation: Annotated[int | None, says("Brought back so often before", minimum=0, maximum=1000)] = None
+    deliveries: Annotated[tuple[DeliveryId, ...], says("Of these alone", minItems=1, maxItems=1000)] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeadWanted(DeadOnes):
+    """Which dead letters, and which page of them."""
+
+    state: DeadLetterState = DeadLetterState.OPEN
+    after: Annotated[str | None, says("What the page before gave as next")] = None
+    limit: Limit = 50
+
+
+def dead_filter(caller: Caller, given: DeadOnes, state: DeadLetterState = DeadLetterState.OPEN) -> DeadFilter:
+    """The filter that a request describes."""
+    cause = None if given.cause is None else given.cause.value
+    return DeadFilter(
+        **common(caller, given),
+        cause=cause,
+        state=state,
+        status=given.status,
+        generation=given.generation,
+        deliveries=given.deliveries or None,
+    )
+
+
+def list_dead_letters(caller: Caller, given: DeadWanted) -> Listed[DeadLetterView]:
+    """List dead letters, newest first."""
+    operations, chosen = caller.app.operations, dead_filter(caller, given, given.state)
+    page = operations.dead(chosen, after=operations.begins(given.after), limit=given.limit)
+    return Listed(page.items, operations.cursor(page.next))
+
+
+def count_dead_letters(caller: Caller, given: DeadOnes) -> Listed[DeadCount]:
+    """Count open dead letters by destination, cause and category, the most frequent first."""
+    return Listed(caller.app.operations.dead_counts(dead_filter(caller, given)))
+
+
+def selection(
+    caller: Caller, given: DeadOnes, *, doubts_settled: bool = False, generations: int = MAX_GENERATIONS
+) -> Selection:
+    """What is chosen. Raises :class:`InvalidInput` where nothing is said: there is no "all"."""
+    said = [name for name in CHOOSING if getattr(given, name) is not None and (name != "tenant" or caller.names_tenant)]
+    if given.deliveries:
+        if said not in ([], ["tenant"]):
+            raise InvalidInput("name deliveries, or what they have in common", param=said[-1])
+        return Selection(deliveries=given.deliveries, doubts_settled=doubts_settled, generations=generations)
+    if not said:
+        raise InvalidInput("say which dead letters are meant", hint="by deliveries, or for example by destination")
+    return Selection(dead_filter(caller, given), doubts_settled=doubts_settled, generations=generations)
+
+
+@dataclass(frozen=True, slots=True)
+class Chosen:
+    """How many dead letters are meant, and the digest that tells them from others."""
+
+    count: int
+    digest: str
+
+
+def preview_discard(caller: Caller, given: DeadOnes) -> Chosen:
+    """Show how many dead letters would be closed. Changes nothing."""
+    seen = caller.app.letters.look(selection(caller, given), actor=caller.actor)
+    return Chosen(seen.count, seen.digest)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Discard(DeadOnes):
+    """Dead letters to close, and why."""
+
+    reason: Reason
+    applied: Annotated[bool, says("Whoever receives them has confirmed that the effect is there")] = False
+    digest: Annotated[str | None, says("Of the preview that was looked at: if these are others by now, 409")] = None
+
+
+@dataclass(frozen=True, slots=True)
+class Closed:
+    """How many were closed."""
+
+    closed: int
+
+
+def discard_dead_letters(caller: Caller, given: Discard) -> Closed:
+    """Close dead letters for good: nothing brings their deliveries back. Their evidence stays."""
+    chosen = selection(caller, given)
+    letters = caller.app.letters
+    seen = letters.look(chosen, actor=caller.actor)
+    if given.digest is not None and given.digest != seen.digest:
+        raise Conflict("these are not the dead letters that were looked at", param="digest", hint="look at them again")
+    closed = letters.discard(chosen, reason=given.reason, actor=caller.actor, applied=given.applied, seen=seen)
+    return Closed(closed)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Correction:
+    """A dead delivery, and the payload that it should have had."""
+
+    delivery: DeliveryId
+    payload: Any = None
+    payload_base64: Annotated[str | None, says("Instead of payload: an event's bytes, sent as they are")] = None
+    reason: Reason
+    doubts_settled: Annotated[bool, says("Somebody has checked that no attempt took effect")] = False
+
+
+@dataclass(frozen=True, slots=True)
+class Corrected:
+    """The new delivery."""
+
+    delivery: str
+
+
+def correct_delivery(caller: Caller, given: Correction) -> Corrected:
+    """Do a dead delivery's work with another payload, as new work under a new ID, and close its dead letter."""
+    made = caller.app.letters.correct(
+        given.delivery,
+        given.payload if given.payload_base64 is None else decoded(given.payload_base64),
+        reason=given.reason,
+        actor=caller.actor,
+        doubts_settled=given.doubts_settled,
+    )
+    return Corrected(made)
+
+
+ROUTES: Final = (
+    Row("GET", "/dead-letters", list_dead_letters, Role.VIEWER),
+    Row("GET", "/dead-letters/counts", count_dead_letters, Role.VIEWER),
+    Row("POST", "/dead-letters/discard/preview", preview_discard, Role.OPERATOR),
+    Row("POST", "/dead-letters/discard", discard_dead_letters, Role.OPERATOR),
+    Row("POST", "/deliveries/{delivery}/correct", correct_delivery, Role.OPERATOR),
+)

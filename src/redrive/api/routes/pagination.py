@@ -1,0 +1,107 @@
+"""What lists have in common: which items, and which page of them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Annotated, Any, TypeVar
+
+from redrive.api.authorization import Caller, EventType, RedriveId, Whose
+from redrive.api.errors import Changed
+from redrive.api.requests import Kind, read_text, says
+from redrive.api.responses import Listed
+from redrive.domain.instants import read_past
+from redrive.domain.outcome import Category
+from redrive.errors import InvalidInput
+
+T = TypeVar("T")
+Past = Annotated[
+    int | None,
+    Kind({"type": "string"}, lambda value, where, caller: _past(value, where, caller)),
+]
+Limit = Annotated[int, says("How many at most", minimum=1, maximum=1000)]
+After = Annotated[str | None, says("What the page before gave as next")]
+Reason = Annotated[str, says("Why; it is kept on the ledger", minLength=1, maxLength=4000)]
+WhyNot = Annotated[str | None, says("Why; it is kept on the ledger", minLength=1, maxLength=4000)]
+
+
+def _past(value: Any, where: str, caller: Caller) -> int | None:
+    return None if value is None else read_past(read_text(value, where, caller), caller.now, where)
+
+
+@dataclass(frozen=True, slots=True)
+class Nothing:
+    """For routes that need nothing."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Paged:
+    """Which page of a list."""
+
+    after: After = None
+    limit: Limit = 50
+
+
+def page_of(found: Iterable[T], given: Paged, order: Callable[[T], str]) -> Listed[T]:
+    """A page of what is few enough to be read as a whole. ``order`` gives each a text of its own, by which they are
+    sorted; the last one's is the cursor, which holds its place though that item may be gone.
+    """
+    rest = sorted((one for one in found if given.after is None or order(one) > given.after), key=order)
+    more = len(rest) > given.limit
+    return Listed(rest[: given.limit], order(rest[given.limit - 1]) if more else None)
+
+
+def check_match(caller: Caller, etag: str | None, what: str) -> None:
+    """Raises :class:`Changed` if something is no longer as If-Match says; None: it is not there."""
+    if caller.if_match is None:
+        return
+    wanted = {tag.strip() for tag in caller.if_match.split(",")}
+    if etag is None or not wanted & {"*", etag}:
+        raise Changed(f"{what} was changed meanwhile", param="if-match", hint="get it again, and look")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Which:
+    """What deliveries and dead letters are found by."""
+
+    tenant: Whose = None
+    scope: str | None = None
+    destination: Annotated[str | None, says("Its name or ID, or what handlers call one of their own")] = None
+    handler: str | None = None
+    event_type: EventType | None = None
+    category: Annotated[Category | None, says("The category of the last outcome")] = None
+    since: Annotated[Past, says("From this time on, or this long ago: 2026-08-21T02:00Z, 3h")] = None
+    until: Annotated[Past, says("Before this time, or this long ago")] = None
+    ambiguous: Annotated[bool | None, says("Whether it may have taken effect unconfirmed")] = None
+    redrive: Annotated[RedriveId | None, says("Brought back by this redrive")] = None
+
+
+def common(caller: Caller, given: Which) -> dict[str, Any]:
+    """The arguments that the filters of deliveries and dead letters share."""
+    types = caller.actor.event_types
+    return {
+        "tenant": given.tenant,
+        "scope": given.scope,
+        "destination": _destination(caller, given.destination, given.tenant),
+        "handler": given.handler,
+        "event_type": given.event_type,
+        "event_types": None if types is None else tuple(sorted(types)),
+        "category": None if given.category is None else given.category.value,
+        "since": given.since,
+        "until": given.until,
+        "ambiguous": given.ambiguous,
+        "redrive": given.redrive,
+    }
+
+
+def _destination(caller: Caller, name: str | None, tenant: str | None) -> str | None:
+    """What the ledger calls a destination: the ID of a registered one; the text itself for jobs."""
+    if not name or name.startswith("dst_"):
+        return name
+    known = caller.app.operations.naming.destinations(caller.actor)
+    found = [one for one, (whose, called) in known.items() if called == name and tenant in (None, whose)]
+    if len(found) > 1:
+        raise InvalidInput(
+            "several tenants have a destination of that name", param="destination", hint="name the tenant"
+        )
+    return found[0] if found else name

@@ -1,0 +1,1 @@
+"""Authentication for the console and the API."""

@@ -1,0 +1,115 @@
+"""The ledger's own retention, as operators see sweeps.
+
+Its runs have no partitions: a partition is a delivery, and deliveries are what it deletes. So a swept database has
+nothing of them. Each run that deleted anything is an entry of the audit, which
+:mod:`redrive.ledger.maintenance.purge` writes.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from typing import Any
+
+from redrive.cleanup.policy import Holds, RetentionPolicy
+from redrive.cleanup.report import SweepView, TenantView
+from redrive.domain.delivery import Disposition
+from redrive.domain.handlers import OWN_RETENTION
+from redrive.domain.schedule import instant
+from redrive.domain.units import SECOND
+from redrive.domain.values import utc_us
+from redrive.errors import NotFound
+from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.purge import PURGED
+from redrive.ledger.queries.criteria import AuditFilter
+from redrive.ledger.queries.search import MAX_PAGE, search_audit
+from redrive.ledger.tables.audit import AuditEntry
+from redrive.ledger.tables.retention import ENDED, SHORTEST, RetentionRules
+
+
+def is_one(sweep: str) -> bool:
+    """Whether a sweep is a run of the ledger's own retention."""
+    return sweep.startswith(f"{OWN_RETENTION}:")
+
+
+def policy(ledger: Ledger) -> RetentionPolicy:
+    """What reports show as its policy. ``keep_us`` is the shortest time that its last run kept anything."""
+    rules = [RetentionRules.parse(_run_facts(entry)["rules"]) for entry in _entries(ledger, limit=1)]
+    kept = (rules[0].shortest if rules else None) or SHORTEST
+    return RetentionPolicy(
+        OWN_RETENTION, "delivery", "disposition", "ended_at", kept, Holds("dead_letter", "seq"), key="seq"
+    )
+
+
+def latest(ledger: Ledger, limit: int, seen: tuple[int, str] | None = None) -> list[SweepView]:
+    """Runs that took anything, the latest first; those before the due time and the ID that were ``seen``."""
+    until = None
+    if seen is not None:
+        until = seen[0] + (SECOND if f"{OWN_RETENTION}:{instant(seen[0])}" < seen[1] else 0)
+    return [_view(entry) for entry in _entries(ledger, limit=limit, until=until)]
+
+
+def show(ledger: Ledger, sweep: str) -> SweepView:
+    """One run. Raises :class:`NotFound`."""
+    return _view(_entry(ledger, sweep))
+
+
+def ends(ledger: Ledger, sweep: str) -> Iterator[TenantView]:
+    """What a run took and what it left, by how deliveries had ended."""
+    facts = _run_facts(_entry(ledger, sweep))
+    for end in ENDED:
+        deleted, held = facts[end.label], facts["held"] if end is Disposition.DEAD else 0
+        if deleted or held:
+            counts = (deleted + held, deleted, held, 0, 0)
+            yield TenantView(end.label, "done", *counts, None, "")
+
+
+def _entry(ledger: Ledger, sweep: str) -> AuditEntry:
+    """The entry of a run, which is named after the second in which it ended."""
+    try:
+        ended_at = utc_us(datetime.fromisoformat(sweep.partition(":")[2]))
+    except ValueError:
+        ended_at = None
+    found = [] if ended_at is None else _entries(ledger, limit=1, since=ended_at, until=ended_at + SECOND)
+    if not found:
+        raise NotFound(f"there is no sweep {sweep!r}", param="sweep", hint="see: redrive sweep list")
+    return found[0]
+
+
+def _entries(ledger: Ledger, *, limit: int, since: int | None = None, until: int | None = None) -> Sequence[AuditEntry]:
+    """Those of a time, the latest first."""
+    chosen = AuditFilter(action=PURGED, target="ledger", since=since, until=until)
+    return ledger.read_sync(lambda tx: search_audit(tx, chosen, None, min(limit, MAX_PAGE))).items
+
+
+def _run_facts(entry: AuditEntry) -> dict[str, Any]:
+    """What a run did, by its entry. Those of release 0.3.0 lack what was held, and how long it took."""
+    return {"held": 0, "duration_us": 0, **json.loads(entry.after or "{}")}
+
+
+def _view(entry: AuditEntry) -> SweepView:
+    facts = _run_facts(entry)
+    rules, began_at = RetentionRules.parse(facts["rules"]), entry.at - facts["duration_us"]
+    ended_at = entry.at // SECOND * SECOND
+    return SweepView(
+        id=f"{OWN_RETENTION}:{instant(ended_at)}",
+        policy=OWN_RETENTION,
+        policy_version=hashlib.sha256(str(rules).encode()).hexdigest()[:12],
+        due_at=ended_at,
+        cutoff_at=began_at - (rules.shortest or 0),
+        began_at=began_at,
+        admitted_at=began_at,
+        ended_at=entry.at,
+        cancelled_at=None,
+        cancelled_by=None,
+        cancelled_why=None,
+        partitions=0,
+        done=0,
+        deleted=sum(facts[end.label] for end in ENDED),
+        children=0,
+        held=facts["held"],
+        narrowed=0,
+        duration_us=facts["duration_us"],
+    )

@@ -1,0 +1,1 @@
+"""The commands of ``redrive``, with one module for each command or group."""

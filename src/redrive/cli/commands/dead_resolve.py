@@ -1,0 +1,88 @@
+"""``dead discard`` and ``dead correct``: dead letters that are not to come back as they are."""
+
+from __future__ import annotations
+
+import enum
+from typing import Annotated, Any
+
+import typer
+
+from redrive.cli.command import Reason, Yes, check_reason, command
+from redrive.cli.commands import dead
+from redrive.cli.commands.delivery import Id
+from redrive.cli.commands.redrive_output import SELECTION, Ids, selection
+from redrive.cli.output import plural
+from redrive.cli.session import Session
+from redrive.cli.values import read_event
+from redrive.domain.payload import parse_json_bytes
+
+
+class Resolved(enum.StrEnum):
+    """How a dead letter was settled outside redrive."""
+
+    APPLIED = "applied"
+
+
+Settled = Annotated[
+    Resolved | None, typer.Option("--resolved", help="Its receiver has confirmed that the effect is there")
+]
+Payload = Annotated[str, typer.Argument(help="The corrected payload: text, @FILE, or - for stdin", metavar="PAYLOAD")]
+
+
+def discard(
+    session: Session,
+    options: dict[str, Any],
+    reason: Reason,
+    deliveries: Ids = None,
+    resolved: Settled = None,
+    yes: Yes = False,
+) -> int | None:
+    """Close dead letters for good: nothing brings their deliveries back. Their evidence stays."""
+    check_reason(reason)
+    chosen = selection(
+        session,
+        {**options, "doubts_settled": False, "generations": None},
+        deliveries,
+        what="be closed for good",
+        example="dead discard dlv_... --reason 'test data'",
+    )
+    letters = session.app().letters
+    seen = letters.look(chosen, actor=session.actor)
+    closed, applied = 0, resolved is Resolved.APPLIED
+    if seen.count:
+        session.out.confirm(f"close {plural(seen.count, 'dead letter')} for good?", yes=yes)
+        closed = letters.discard(chosen, reason=reason, actor=session.actor, applied=applied, seen=seen)
+    session.out.tell(f"closed {plural(closed, 'dead letter')}" + (": took effect" if applied and closed else ""))
+    return 0
+
+
+def correct(
+    session: Session,
+    delivery: Id,
+    payload: Payload,
+    reason: Reason,
+    doubts_settled: Annotated[
+        bool, typer.Option("--doubts-settled", help="Somebody has checked that no attempt took effect")
+    ] = False,
+) -> int | None:
+    """Do a dead delivery's work with another payload, and close its dead letter.
+
+    It is new work with a new ID. An event goes to the dead delivery's destination alone.
+    """
+    check_reason(reason)
+    app = session.app()
+    dead_one = session.operations.show(delivery)
+    body: Any = read_event(payload, app.max_payload_bytes, dead_one.content_type)
+    if dead_one.event_type is None:
+        body = parse_json_bytes(body, unique_keys=True)
+    made = app.letters.correct(delivery, body, reason=reason, actor=session.actor, doubts_settled=doubts_settled)
+    if session.out.is_table:
+        session.out.line(f"corrected: the new delivery is {made}")
+    else:
+        session.out.document({"delivery": made, "corrects": delivery})
+    return 0
+
+
+group = dead.group
+command(group, "discard", settings=("actor",), options=SELECTION)(discard)
+command(group, "correct", settings=("actor",))(correct)

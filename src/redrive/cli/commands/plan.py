@@ -1,0 +1,237 @@
+"""``plan``: dead letters that are to come back together, looked at, frozen and approved."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Annotated, Any
+
+import typer
+
+from redrive.cli.command import Reason, WhyNot, check_reason, command
+from redrive.cli.commands.redrive_output import (
+    PACING,
+    SELECTION,
+    WHY,
+    Ids,
+    Mended,
+    Redrive,
+    document,
+    pacing,
+    selection,
+    sentence,
+    show_sample,
+    show_survey,
+)
+from redrive.cli.filters import After
+from redrive.cli.output import plural, utc, when
+from redrive.cli.session import Session
+from redrive.domain.recovery_rules import RecoveryRules
+from redrive.domain.release import State
+from redrive.domain.values import utc_us
+from redrive.ledger.records import span
+
+group = typer.Typer(help="Plans to bring dead deliveries back: create, approve, reject.", no_args_is_help=True)
+Digest = Annotated[str | None, typer.Option("--digest", help="What was looked at, or its beginning", metavar="SHA256")]
+
+
+def create(session: Session, options: dict[str, Any], deliveries: Ids = None, reason: Mended = None) -> int | None:
+    """Freeze dead letters as a plan: it shows what would go out, what not and why. Nothing is sent.
+
+    Without --reason it only shows. A large plan needs the approval of somebody else before it can be released.
+    """
+    plans, how = session.app().plans, pacing(options)
+    chosen = selection(session, options, deliveries)
+    found = plans.look(chosen, actor=session.actor)
+    if session.out.is_table:
+        show_survey(session, found, how)
+        show_sample(session, found.sample)
+    if reason is None:
+        if session.out.is_table:
+            session.out.note("nothing was planned: give --reason, which says what was mended")
+        else:
+            session.out.document(found.as_dict())
+        return 0
+    check_reason(reason)
+    view = plans.create(chosen, reason=reason, actor=session.actor, pacing=how, seen=found)
+    if not session.out.is_table:
+        session.out.document(document(session, view))
+        return 0
+    session.out.line(sentence(view, session.now()), style="bold")
+    if view.awaits_approval:
+        session.out.note(f"another person approves it: redrive plan approve {view.id} --reason ...")
+    session.out.note(f"release it{' then' if view.awaits_approval else ''}: redrive release start {view.id}")
+    return 0
+
+
+def list_(
+    session: Session, limit: Annotated[int, typer.Option("--limit", help="How many", min=1, max=1000)] = 50
+) -> int | None:
+    """List redrives, newest first."""
+    found = session.app().plans.list(limit=limit)
+    now = session.now()
+    if not session.out.is_table:
+        session.out.records({**view.as_dict(), "state": view.standing(now).value} for view in found)
+        return 0
+    if not found:
+        session.out.note("nothing was ever planned; redrive plan create plans a redrive")
+        return 0
+    rows = [
+        (
+            view.id,
+            "awaits approval" if view.awaits_approval and view.standing(now) is State.PLANNED else view.standing(now),
+            *(f"{count:,}" if count else "·" for count in (view.selected, view.delivered, view.failed, view.skipped)),
+            view.author,
+            view.reason,
+            when(view.created_at, now),
+        )
+        for view in found
+    ]
+    counts = ("PLANNED", "DELIVERED", "FAILED AGAIN", "SKIPPED")
+    session.out.table(("ID", "STATE", *counts, "BY", "WHY", "CREATED"), rows, right=counts)
+    return 0
+
+
+def show(session: Session, redrive: Redrive) -> int | None:
+    """Show a plan as it was frozen: what somebody who approves it has to look at."""
+    view = session.app().plans.show(redrive)
+    if not session.out.is_table:
+        session.out.document(document(session, view))
+        return 0
+    out, now, shown = session.out, session.now(), view.shown
+    names = session.operations.destination_names()
+    out.line(sentence(view, now), style="bold")
+    counts = ("MATCH", "LEFT OUT", "GO AGAIN", "IN DOUBT")
+    rows = [
+        (
+            names.get(g["destination"], g["destination"]) or "-",
+            g["category"],
+            *(f"{g[key]:,}" if g[key] else "·" for key in ("matches", "left_out", "again", "in_doubt")),
+        )
+        for g in shown["groups"]
+    ]
+    out.table(("DESTINATION", "LAST REASON", *counts), rows, right=counts)
+    show_sample(session, shown["sample"], view.created_at)
+    died = [utc_us(datetime.fromisoformat(shown[name]), name) for name in ("oldest_at", "newest_at") if shown[name]]
+    approved = "nobody has to" if not view.needs_approval else "not yet"
+    if view.approver is not None and view.approved_at is not None:
+        approved = f"{view.approver}, {when(view.approved_at, now)}: {view.approved_why}"
+    out.facts(
+        [
+            ("asked for", f"{view.author}, {when(view.created_at, now)}: {view.reason}"),
+            ("approved", approved),
+            ("how fast", f"{view.rate}, so about {span(round(view.selected * 1e6 / view.rate.per_second))}"),
+            ("canary", f"{view.canary:,} go first; the others wait for how these end" if view.canary else "none"),
+            ("halts itself", f"when more than {view.halt_percent}% failed again"),
+            ("each gets", plural(view.attempts, "attempt")),
+            ("died", " to ".join(map(utc, died))),
+            ("tenants", ", ".join(shown["tenants"])),
+            (
+                "left out",
+                "; ".join(f"{n:,} that {WHY.get(why, why)}" for why, n in shown["left_out"].items()) or "none",
+            ),
+            ("evidence", "; ".join(one["text"] for one in shown["evidence"]) or "none but the reason"),
+            ("expires", when(view.expires_at, now)),
+            ("digest", view.digest),
+        ]
+    )
+    return 0
+
+
+def items(
+    session: Session,
+    redrive: Redrive,
+    after: After = None,
+    limit: Annotated[int, typer.Option("--limit", help="How many at most", min=1, max=1000)] = 50,
+) -> int | None:
+    """List what became of each delivery of a redrive, the oldest first."""
+    found, following = session.app().plans.items(redrive, actor=session.actor, after=after, limit=limit)
+    if not session.out.is_table:
+        session.out.records((item.as_dict() for item in found), {"next": following})
+        return 0
+    now = session.now()
+    session.out.table(
+        ("DELIVERY", "VERDICT", "STATE", "WHY", "WHEN"),
+        [
+            (
+                item.delivery or "no longer on the ledger",
+                "in doubt" if item.in_doubt else "safe",
+                item.state.replace("_", " "),
+                item.why or "-",
+                "-" if item.at is None else when(item.at, now),
+            )
+            for item in found
+        ],
+    )
+    if following is not None:
+        session.out.note(f"there are more: --after {following}")
+    return 0
+
+
+def diff(session: Session, redrive: Redrive) -> int | None:
+    """Show what has changed since a plan was frozen. It reads every dead letter of it."""
+    found = session.app().plans.diff(redrive, actor=session.actor)
+    if not session.out.is_table:
+        session.out.document(found.as_dict())
+        return 0
+    for why, count in found.gone.items():
+        session.out.line(f"{count:,} would be skipped: {why.replace('_', ' ')}")
+    for why, count in found.left_out.items():
+        session.out.line(f"{count:,} would be left out of a plan now, that {WHY.get(why, why)}")
+    if found.new:
+        session.out.line(f"{found.new:,} more would be chosen now, and are not in the plan")
+    if not found.gone and not found.new and not found.left_out:
+        session.out.line("nothing has changed")
+    return 0
+
+
+def approve(session: Session, redrive: Redrive, reason: Reason, digest: Digest = None) -> int | None:
+    """Approve a plan that somebody else has made: exactly what it lists, at its rate, until it expires."""
+    check_reason(reason)
+    view = session.app().plans.approve(redrive, reason=reason, actor=session.actor, digest=digest)
+    session.out.tell(f"approved by {view.approver}; release it: redrive release start {view.id}")
+    return 0
+
+
+def reject(session: Session, redrive: Redrive, reason: Reason) -> int | None:
+    """Reject a plan: its dead letters stay as they are."""
+    check_reason(reason)
+    view = session.app().plans.reject(redrive, reason=reason, actor=session.actor)
+    session.out.tell(f"rejected: {view.id}; its dead letters stay as they are")
+    return 0
+
+
+def rules(
+    session: Session,
+    approve_over: Annotated[
+        str | None,
+        typer.Option("--approve-over", help="Set it to so many deliveries, or to never", metavar="N"),
+    ] = None,
+    reason: WhyNot = None,
+) -> int | None:
+    """Show which plans a second person has to approve, or set it for everybody on this ledger.
+
+    What is set here holds whatever the configuration of those who plan says. It is in the audit.
+    """
+    plans = session.app().plans
+    if approve_over is not None:
+        check_reason(reason or "")
+        most = RecoveryRules.parse({"approve_over": int(approve_over) if approve_over.isdecimal() else approve_over})
+        plans.approve_over(most.approve_over, reason=reason or "", actor=session.actor)
+    over = plans.rules().approve_over
+    if not session.out.is_table:
+        session.out.document({"approve_over": over})
+    elif over is None:
+        session.out.line("nobody has to approve a plan")
+    else:
+        session.out.line(f"a second person approves plans of more than {plural(over, 'delivery')}")
+    return 0
+
+
+command(group, "create", settings=("actor",), options={**SELECTION, **PACING})(create)
+command(group, "list")(list_)
+command(group, "show")(show)
+command(group, "items")(items)
+command(group, "diff")(diff)
+command(group, "approve", settings=("actor",))(approve)
+command(group, "reject", settings=("actor",))(reject)
+command(group, "rules", settings=("actor",))(rules)

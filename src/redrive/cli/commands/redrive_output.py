@@ -1,0 +1,266 @@
+"""Redrives for people: what would come back, how far a release is, and what became of it."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from redrive.cli.commands.dead import FILTERS, dead_filter
+from redrive.cli.commands.dead import Ids as Ids
+from redrive.cli.output import ago, plural, utc, when
+from redrive.cli.session import Session
+from redrive.domain.effect import Verdict
+from redrive.domain.gates import Rate
+from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS, LeftOut
+from redrive.domain.release import CANARY, HALT_PERCENT, State
+from redrive.errors import InvalidInput
+from redrive.ledger.records import span
+
+if TYPE_CHECKING:
+    from redrive.ledger.tables.redrives import RedriveView
+    from redrive.recovery.plans import Pacing
+    from redrive.recovery.preview import Selection, Survey
+
+WHY: Final[Mapping[str, str]] = {
+    LeftOut.APPLIED: "took effect",
+    LeftOut.IN_DOUBT: "may have taken effect, and nobody can tell a repeat: check them, then give --doubts-settled",
+    LeftOut.ELSEWHERE: "are in another redrive: redrive plan list shows it, to be released or ended",
+    LeftOut.DESTINATION_DISABLED: "have a disabled destination: redrive destination enable NAME",
+    LeftOut.PAUSED: "are paused: redrive why says by whom, and how to resume",
+    LeftOut.GENERATIONS_SPENT: f"were brought back {MAX_GENERATIONS} times: an admin may allow more with --generations",
+    LeftOut.NO_WORKER: "have a handler or payload version that no running worker knows: start one that does",
+    LeftOut.UNDER_WAY: "are not dead: they wait, or are being attempted",
+    LeftOut.DELIVERED: "were delivered",
+    LeftOut.CLOSED: "were cancelled or closed",
+}
+_SKIPPED: Final[Mapping[str, str]] = {
+    "took_effect": "took effect meanwhile",
+    "brought_back": "brought back meanwhile by something else",
+    "elsewhere": "in another redrive, which is halted or was first",
+    "closed": "closed meanwhile",
+    "cancelled": "cancelled meanwhile",
+    "held": "held by an operator when the release was halted or ended",
+    "expired": "not attempted before its age ran out: dead as it was",
+    "purged": "taken by retention, and how it ended went with it",
+}
+_VERDICTS: Final[Mapping[str, str]] = {
+    Verdict.NONE: "safe: it has not taken effect",
+    Verdict.IN_DOUBT: "in doubt: it may have taken effect",
+    Verdict.APPLIED: "applied: it took effect",
+}
+SELECTION: Final[Mapping[str, Any]] = {name: option for name, option in FILTERS.items() if name != "state"}
+_PANEL: Final = "How"
+
+
+def _how(annotation: Any, flag: str, text: str, **more: Any) -> Any:
+    return Annotated[annotation, typer.Option(flag, help=text, rich_help_panel=_PANEL, **more)]
+
+
+PACING: Final[Mapping[str, Any]] = {
+    "rate": _how(str | None, "--rate", "How fast (10/s)", metavar="RATE"),
+    "canary": _how(
+        int | None, "--canary", f"So many go first; the others wait for how they end ({CANARY})", metavar="N"
+    ),
+    "halt_percent": _how(
+        int | None,
+        "--halt-at",
+        f"Halt when more than so many per cent failed again ({HALT_PERCENT})",
+        metavar="PERCENT",
+    ),
+    "attempts": _how(int | None, "--attempts", f"The new budget of each ({ATTEMPTS})", metavar="N"),
+    "doubts_settled": _how(
+        bool, "--doubts-settled", "Somebody has checked what is held since it may have taken effect"
+    ),
+    "generations": _how(
+        int | None, "--generations", f"How often one may come back in all ({MAX_GENERATIONS})", metavar="N"
+    ),
+}
+Redrive = Annotated[str, typer.Argument(help="rdr_...", metavar="ID")]
+Mended = Annotated[
+    str | None, typer.Option("--reason", help="What was mended; it is kept on the ledger", metavar="TEXT")
+]
+Wait = Annotated[str, typer.Option("--wait", help="How long to wait when nothing moves", metavar="TIME")]
+
+
+def selection(
+    session: Session,
+    options: Mapping[str, Any],
+    deliveries: list[str] | None,
+    *,
+    what: str = "come back",
+    example: str = "replay --destination accounting --since 3h --reason 'new secret'",
+) -> Selection:
+    """The dead letters that IDs or options choose.
+
+    Raises :class:`InvalidInput` for neither and for both, with ``what`` is to become of them and an ``example``.
+    """
+    from redrive.recovery.preview import Selection
+
+    chosen = {name: options[name] for name in SELECTION}
+    if bool(deliveries) is any(value not in (None, []) for value in chosen.values()):
+        raise InvalidInput(
+            f"say what is to {what}: delivery IDs, or options that choose dead letters",
+            hint=f"for example: redrive {example}",
+        )
+    return Selection(
+        dead_filter(session, {**chosen, "state": None}),
+        tuple(deliveries) if deliveries else None,
+        options["doubts_settled"],
+        MAX_GENERATIONS if options["generations"] is None else options["generations"],
+    )
+
+
+def pacing(options: Mapping[str, Any]) -> Pacing:
+    """How it is to be released."""
+    from redrive.recovery.plans import Pacing
+
+    given = {name: options[name] for name in ("canary", "halt_percent", "attempts") if options[name] is not None}
+    if options["rate"] is not None:
+        given["rate"] = Rate.parse(options["rate"])
+    return Pacing(**given)
+
+
+def attended() -> bool:
+    """Whether a person is there, who may send again what nobody has mended: a script may not."""
+    return sys.stdin.isatty()
+
+
+def show_survey(session: Session, found: Survey, how: Pacing) -> None:
+    """What would come back, and what not."""
+    out, now = session.out, session.now()
+    names = session.operations.destination_names()
+    if found.groups:
+        rows = [
+            (
+                names.get(group.destination, group.destination) or "-",
+                group.category,
+                *(f"{number:,}" if number else "·" for number in (group.matches, group.left_out, group.again)),
+                f"{group.in_doubt:,}" if group.in_doubt else "·",
+            )
+            for group in found.groups
+        ]
+        heads = ("MATCH", "LEFT OUT", "GO AGAIN", "IN DOUBT")
+        out.table(("DESTINATION", "LAST REASON", *heads), rows, right=heads)
+    if found.selected and found.oldest_at is not None:
+        takes = span(round(found.selected * 1e6 / how.rate.per_second))
+        out.line(
+            f"{plural(found.selected, 'delivery')} would come back, the oldest dead since {utc(found.oldest_at)} "
+            f"({ago(found.oldest_at, now)}); at {how.rate} that takes {takes}",
+            style="bold",
+        )
+    else:
+        out.line("nothing would come back", style="bold")
+    safe = sum(group.in_doubt for group in found.groups if group.recognised)
+    if found.in_doubt > safe:
+        out.note(
+            f"in doubt: {found.in_doubt - safe:,} may have taken effect; who remembers webhook-id takes them once, "
+            "others twice"
+        )
+    if safe:
+        out.note(f"safe: {safe:,} may have taken effect, and their receivers have recognised repeats before")
+    for why, count in found.left_out.items():
+        out.note(f"left out: {count:,} that {WHY.get(why, why)}")
+        if why == LeftOut.APPLIED and found.applied:
+            these = "them" if count == len(found.applied) else f"the first {len(found.applied)} of them"
+            named = " ".join(found.applied)
+            out.note(f"close {these}: redrive dead discard {named} --resolved applied --reason ...")
+    for evidence in found.evidence:
+        out.note(f"since they died: {evidence.text}")
+
+
+def show_sample(session: Session, deliveries: Sequence[str], planned_at: int | None = None) -> None:
+    """The newest, the oldest and one in doubt of what goes again: when each died, and what doing it again would do."""
+    from redrive.ledger.queries.filters import DeadFilter
+
+    now, names = session.now(), session.operations.destination_names()
+    until = None if planned_at is None else planned_at + 1
+    letters = session.operations.dead(DeadFilter(deliveries=deliveries, state=None, until=until)).items
+    latest = {letter.delivery: letter for letter in reversed(letters)}  # the newest first, and one for each generation
+    rows = [
+        (
+            letter.delivery,
+            names.get(letter.destination, letter.destination) or letter.handler,
+            letter.category,
+            when(letter.died_at, now),
+            _VERDICTS[letter.effect],
+        )
+        for letter in sorted(latest.values(), key=lambda letter: -letter.number)
+    ]
+    if rows:
+        session.out.table(("FOR EXAMPLE", "TO", "LAST REASON", "DIED", "VERDICT"), rows)
+
+
+def sentence(view: RedriveView, now: int) -> str:
+    """Where a redrive stands, and what to do next."""
+    progress, state = view.progress, view.standing(now)
+    what = f"{view.id}: {plural(view.selected, 'delivery')}"
+    if view.awaits_approval and state is State.PLANNED:
+        return f"{what}, awaiting somebody else's approval until {utc(view.expires_at)}"
+    if state is State.PLANNED:
+        return f"{what}, ready to go out until {utc(view.expires_at)}"
+    if state is State.HALTED:
+        return f"{what}, halted by {view.decided_by}: {view.decided_why}; {progress.to_go:,} have not gone out"
+    if state is State.RELEASING:
+        return f"{what}, going out at {view.pace}: {progress.released + progress.skipped:,} so far"
+    if state is State.DONE:
+        return f"{what}, done: {progress.delivered:,} were delivered"
+    return f"{what}, {state}: {progress.to_go:,} have not gone out and stay dead"
+
+
+def totals(view: RedriveView) -> str:
+    """The report's one line, which always adds up."""
+    progress = view.progress
+    return (
+        f"{progress.selected:,} selected = {progress.delivered:,} delivered + {progress.failed:,} failed again + "
+        f"{progress.skipped:,} skipped + {progress.under_way:,} under way + {progress.to_go:,} to go"
+    )
+
+
+def show_report(session: Session, view: RedriveView) -> None:
+    """How far it is, and why some of it failed."""
+    out, now = session.out, session.now()
+    out.line(totals(view), style="bold")
+    rows = [
+        (
+            f"{reason.count:,}",
+            "failed again" if reason.state == "failed" else "skipped",
+            _why(reason.why),
+            when(reason.latest_at, now),
+        )
+        for reason in session.app().releases.reasons(view.id)
+    ]
+    if rows:
+        out.table(("COUNT", "WHAT", "WHY", "LATEST"), rows, right=("COUNT",))
+    out.note(sentence(view, now))
+    if view.failed:
+        out.note("what failed again is a new dead letter, and nothing releases it by itself: redrive dead list")
+    if view.may_resume(now):
+        out.note(f"when you know why: redrive release resume {view.id} --reason ...")
+    elif view.state is State.HALTED:
+        out.note(
+            f"its approval has ended: plan anew what is left, and end it: redrive release end {view.id} --reason ..."
+        )
+
+
+def _why(why: str) -> str:
+    return _SKIPPED.get(why, why)
+
+
+def document(session: Session, view: RedriveView) -> dict[str, Any]:
+    """A redrive and its report as JSON takes them."""
+    reasons = [reason.as_dict() for reason in session.app().releases.reasons(view.id)]
+    progress = view.progress
+    rest = {"under_way": progress.under_way, "to_go": progress.to_go}
+    return {**view.as_dict(), "state": view.standing(session.now()).value, **rest, "reasons": reasons}
+
+
+def status_of(view: RedriveView) -> int:
+    """5: some failed again or did not go out, or it halted itself; 8: not over yet; 0: all were delivered."""
+    if view.failed or (view.state is State.HALTED and view.decided_by == "redrive"):
+        return 5
+    if view.progress.under_way or not view.state.over:
+        return 8
+    return 5 if view.progress.to_go or view.skipped else 0

@@ -1,0 +1,143 @@
+"""``release``: let a plan's deliveries out at a rate, watch, halt, go on."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import threading
+from collections.abc import Iterator
+from typing import Annotated
+
+import typer
+
+from redrive.cli.command import INTERRUPTED, Reason, check_reason, command
+from redrive.cli.commands.redrive_output import Redrive, Wait, attended, document, sentence, show_report, status_of
+from redrive.cli.output import plural
+from redrive.cli.session import Session
+from redrive.cli.values import read_seconds
+from redrive.domain.gates import Rate
+from redrive.errors import InvalidInput
+from redrive.ledger.tables.redrives import RedriveView
+
+group = typer.Typer(help="Releases of planned redrives: start, watch, halt, resume.", no_args_is_help=True)
+Some = Annotated[str | None, typer.Argument(help="rdr_...", metavar="[ID]")]
+
+
+def start(session: Session, redrive: Redrive) -> int | None:
+    """Begin to release a plan. Running workers go on with it; so does redrive release watch."""
+    view = session.app().releases.start(redrive, actor=session.actor, attended=attended())
+    session.out.tell(f"{sentence(view, session.now())}; see: redrive release watch {view.id}")
+    return 0
+
+
+def watch(session: Session, redrive: Redrive, wait: Wait = "1m") -> int | None:
+    """Watch a release, and take it further, until it is over. Ctrl-C ends the watching, not the release.
+
+    It exits with 5 if some failed again or did not go out, or it halted itself, and with 8 if it is not over yet.
+    """
+    view, stopped = watched(session, redrive, read_seconds(wait, "wait"))
+    return INTERRUPTED if stopped else status_of(view)
+
+
+def watched(session: Session, redrive: str, wait_s: float, *, halt: bool = False) -> tuple[RedriveView, bool]:
+    """Watch a release and print its report. Returns it, and whether Ctrl-C was pressed; that halts it with ``halt``."""
+    releases = session.app().releases
+    with _interruptible() as stop:
+        with session.out.progress("releasing") as progress:
+            view = releases.watch(
+                redrive, stop=stop, wait_s=wait_s, seen=lambda now: progress(now.released + now.skipped, now.selected)
+            )
+        if stop.is_set() and halt and view.state == "releasing":
+            view = releases.halt(redrive, reason="interrupted at the command line", actor=session.actor)
+    if session.out.is_table:
+        show_report(session, view)
+    else:
+        session.out.document(document(session, view))
+    return view, stop.is_set()
+
+
+def halt(
+    session: Session,
+    reason: Reason,
+    redrive: Some = None,
+    every: Annotated[bool, typer.Option("--all", help="Every release there is")] = False,
+) -> int | None:
+    """Halt a release, or all of them, at once: nothing more begins. What had begun is tried as its policy says."""
+    check_reason(reason)
+    if (redrive is None) is not every:
+        raise InvalidInput("name one redrive, or --all", param="id", hint="redrive plan list shows them")
+    releases = session.app().releases
+    if redrive is not None:
+        view = releases.halt(redrive, reason=reason, actor=session.actor)
+        session.out.tell(f"halted: {view.progress.to_go:,} of {plural(view.selected, 'delivery')} have not gone out")
+        if view.progress.under_way:
+            session.out.note(
+                f"{view.progress.under_way:,} had begun, and are tried again as their policy says; redrive pause stops "
+                "them too"
+            )
+        return 0
+    halted = releases.halt_all(reason=reason, actor=session.actor)
+    session.out.tell(f"halted {plural(len(halted), 'release')}" + (f": {', '.join(halted)}" if halted else ""))
+    return 0
+
+
+def resume(
+    session: Session,
+    redrive: Redrive,
+    reason: Reason,
+    rate: Annotated[str | None, typer.Option("--rate", help="How fast from now on", metavar="RATE")] = None,
+) -> int | None:
+    """Go on with a halted release."""
+    check_reason(reason)
+    pace = None if rate is None else Rate.parse(rate)
+    view = session.app().releases.resume(redrive, reason=reason, actor=session.actor, rate=pace, attended=attended())
+    session.out.tell(sentence(view, session.now()))
+    return 0
+
+
+def set_rate(
+    session: Session, redrive: Redrive, rate: Annotated[str, typer.Argument(help="As 4/s or 100/min")], reason: Reason
+) -> int | None:
+    """Release slower, or faster again: never faster than was planned."""
+    check_reason(reason)
+    view = session.app().releases.set_rate(redrive, Rate.parse(rate), reason=reason, actor=session.actor)
+    session.out.tell(sentence(view, session.now()))
+    return 0
+
+
+def end(session: Session, redrive: Redrive, reason: Reason) -> int | None:
+    """End a redrive here: what has not begun stays dead, and other plans may have it."""
+    check_reason(reason)
+    view = session.app().releases.end(redrive, reason=reason, actor=session.actor)
+    session.out.tell(sentence(view, session.now()))
+    return 0
+
+
+def report(session: Session, redrive: Redrive) -> int | None:
+    """Say what became of a redrive, and why some of it failed. It exits as watch does."""
+    view = session.app().plans.show(redrive)
+    if session.out.is_table:
+        show_report(session, view)
+    else:
+        session.out.document(document(session, view))
+    return status_of(view)
+
+
+@contextlib.contextmanager
+def _interruptible() -> Iterator[threading.Event]:
+    """An event that Ctrl-C sets, so that a release ends between two transactions and is told of."""
+    stop = threading.Event()
+    before = signal.signal(signal.SIGINT, lambda *_: stop.set())
+    try:
+        yield stop
+    finally:
+        signal.signal(signal.SIGINT, before)
+
+
+command(group, "start", settings=("actor",))(start)
+command(group, "watch")(watch)
+command(group, "halt", settings=("actor",))(halt)
+command(group, "resume", settings=("actor",))(resume)
+command(group, "set-rate", settings=("actor",))(set_rate)
+command(group, "end", settings=("actor",))(end)
+command(group, "report")(report)

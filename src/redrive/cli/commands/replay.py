@@ -1,0 +1,77 @@
+"""``replay``: bring dead deliveries back in one step: look, plan, release, report."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import typer
+
+from redrive.cli.command import INTERRUPTED, Yes, check_reason, command
+from redrive.cli.commands.redrive_output import (
+    PACING,
+    SELECTION,
+    Ids,
+    Mended,
+    Wait,
+    attended,
+    document,
+    pacing,
+    selection,
+    sentence,
+    show_survey,
+    status_of,
+)
+from redrive.cli.commands.release import watched
+from redrive.cli.output import plural
+from redrive.cli.session import Session
+from redrive.cli.values import read_seconds
+
+
+def register(app: typer.Typer) -> None:
+    """Add the command to the root."""
+    command(app, "replay", settings=("actor",), options={**SELECTION, **PACING})(replay)
+
+
+def replay(
+    session: Session,
+    options: dict[str, Any],
+    deliveries: Ids = None,
+    reason: Mended = None,
+    wait: Wait = "1m",
+    yes: Yes = False,
+) -> int | None:
+    """Bring dead deliveries back: show what would go out, ask, release it at a rate, and say what became of it.
+
+    Each keeps its ID and its payload, so that a receiver recognises a repeat, and gets a small budget of its own. What
+    took effect already is left out. Ctrl-C halts: what was not released stays dead.
+
+    Without --reason it only shows. It exits with 5 if some failed again, did not go out or were left out, and with 8
+    while it is not over.
+    """
+    how, waits_s = pacing(options), read_seconds(wait, "wait")
+    plans = session.app().plans
+    chosen = selection(session, options, deliveries)
+    found = plans.look(chosen, actor=session.actor)
+    if session.out.is_table:
+        show_survey(session, found, how)
+    if reason is None or not found.selected:
+        if not session.out.is_table:
+            session.out.document(found.as_dict())
+        elif found.selected:
+            session.out.note("nothing was released: give --reason, which says what was mended, to bring them back")
+        return 5 if reason is not None and found.left_out else 0
+    check_reason(reason)
+    session.out.confirm(f"bring {plural(found.selected, 'delivery')} back at {how.rate}?", yes=yes)
+    view = plans.create(
+        chosen, reason=reason, actor=session.actor, pacing=how, seen=found, start=True, attended=attended()
+    )
+    if view.awaits_approval:
+        if not session.out.is_table:
+            session.out.document(document(session, view))
+            return 8
+        session.out.line(sentence(view, session.now()), style="bold")
+        session.out.note(f"another person approves it: redrive plan approve {view.id} --reason ...")
+        session.out.note(f"then release it: redrive release start {view.id}")
+        return 8
+    view, stopped = watched(session, view.id, waits_s, halt=True)
+    return INTERRUPTED if stopped else status_of(view) or (5 if found.left_out else 0)

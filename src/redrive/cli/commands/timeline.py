@@ -1,0 +1,56 @@
+"""``timeline``: everything that happened to a delivery, an event, a destination or a redrive."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import typer
+
+from redrive.cli.command import command
+from redrive.cli.commands import delivery
+from redrive.cli.commands.redrive_output import sentence
+from redrive.cli.explain import entry_line
+from redrive.cli.session import Session
+
+_TOLD: Final = 5
+"""Deliveries of an event of which it is told what comes next."""
+Subject = Annotated[
+    str, typer.Argument(help="An ID (dlv_, evt_, rdr_, dst_), or a destination's name", metavar="ID|NAME")
+]
+
+
+def register(app: typer.Typer) -> None:
+    """Add the command to the root."""
+    command(app, "timeline", settings=("tenant",))(timeline)
+
+
+def timeline(session: Session, subject: Subject) -> int | None:
+    """Tell everything that happened to a delivery, an event, a destination or a redrive, oldest first."""
+    subject = subject.strip()
+    if subject.startswith("dlv_"):
+        return delivery.timeline(session, subject)
+    history = session.history
+    if subject.startswith("evt_"):
+        entries = history.event(subject)
+    elif subject.startswith("rdr_"):
+        entries = history.redrive(subject)
+    else:
+        found = session.app().destinations.get(subject, tenant=session.tenant).destination_id
+        entries = sorted([*history.destination(found), *history.deaths(found)], key=lambda each: each.at)
+    if not session.out.is_table:
+        session.out.records(entry.as_dict() for entry in entries)
+        return 0
+    now = session.now()
+    session.out.table(("WHEN (UTC)", "", "WHAT"), [entry_line(entry, now) for entry in entries])
+    if subject.startswith("rdr_"):
+        session.out.note(sentence(session.app().plans.show(subject), now))
+    elif subject.startswith("evt_"):
+        to = {str(one.facts["delivery"]): str(one.facts["destination"]) for one in entries if "delivery" in one.facts}
+        called = session.operations.destination_names()
+        for delivery_id, destination in list(to.items())[:_TOLD]:
+            session.out.note(f"{called.get(destination, destination)}: {session.insight.why(delivery_id).text}")
+        if len(to) > _TOLD:
+            session.out.note(f"and {len(to) - _TOLD:,} more: redrive why dlv_... tells of each")
+    else:
+        session.out.note(f"what keeps work for it now: redrive why {subject}")
+    return 0

@@ -1,0 +1,337 @@
+"""The console as an ASGI application: its addresses, who answers them, and what is said when something goes wrong."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Mapping
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import RedirectResponse, Response
+from starlette.routing import Route, Router
+from starlette.types import Receive, Scope, Send
+
+from redrive.auth.denials import Refusals
+from redrive.auth.resolver import ResolveActor
+from redrive.console import error_page as failing
+from redrive.console.access import TOKEN, Access, guarded, read_form
+from redrive.console.background_queries import Late
+from redrive.console.metrics import Scraping
+from redrive.console.pages import (
+    audit,
+    deliveries,
+    delivery,
+    destinations,
+    home,
+    pauses,
+    plan,
+    redrive,
+    redrives,
+    settings,
+    sweeps,
+    workers,
+)
+from redrive.console.pages import legend as signs
+from redrive.console.request_context import SEEN, THEME, THEMES, Asked, Visit, assets
+from redrive.domain.actor import Actor, Role, permit
+from redrive.errors import Forbidden, LedgerError, NotFound, RedriveError, Unauthenticated
+
+if TYPE_CHECKING:
+    from redrive.app import Redrive
+
+_YEAR_S: Final = 31_536_000
+Page = Callable[[Visit], Response]
+
+
+class Action(NamedTuple):
+    """What a form does: the page that it stands on shows why it was not done; ``doing`` is what refusals name."""
+
+    act: Page
+    page: Page
+    doing: str
+
+
+PAGES: Final[Mapping[str, Page]] = {
+    "/": home.show,
+    "/audit": audit.listed,
+    "/audit.csv": audit.download,
+    "/deliveries": deliveries.search,
+    "/deliveries/{id}.json": delivery.download,
+    "/deliveries/{id}": delivery.show,
+    "/destinations": destinations.listed,
+    "/destinations/{id:path}/settings": settings.show,
+    "/destinations/{id:path}": destinations.show,
+    "/help": signs.show,
+    "/pauses": pauses.listed,
+    "/redrives": redrives.listed,
+    "/redrives/new": plan.new,
+    "/redrives/making/{number}": plan.making,
+    "/redrives/{id}.csv": redrive.download,
+    "/redrives/{id}": redrive.show,
+    "/sweeps": sweeps.listed,
+    "/sweeps/{id}": sweeps.show,
+    "/workers": workers.listed,
+}
+ACTIONS: Final[Mapping[str, Action]] = {
+    "/deliveries/hold": Action(deliveries.hold, deliveries.search, "hold deliveries"),
+    "/deliveries/release": Action(deliveries.release, deliveries.search, "release deliveries"),
+    "/deliveries/{id}/settle": Action(delivery.settle, delivery.show, "close a dead letter"),
+    "/deliveries/{id}/hold": Action(delivery.hold, delivery.show, "hold a delivery"),
+    "/deliveries/{id}/release": Action(delivery.release, delivery.show, "release a delivery"),
+    "/deliveries/{id}/cancel": Action(delivery.cancel, delivery.show, "cancel a delivery"),
+    "/destinations/{id:path}/pause": Action(destinations.pause, destinations.show, "pause a destination"),
+    "/destinations/{id:path}/resume": Action(destinations.resume, destinations.show, "resume a destination"),
+    "/destinations/{id:path}/test": Action(destinations.test, destinations.show, "test a destination"),
+    "/destinations/{id:path}/enable": Action(destinations.enable, destinations.show, "enable a destination"),
+    "/destinations/{id:path}/settings": Action(settings.change, settings.show, "change a destination"),
+    "/destinations/{id:path}/limits": Action(settings.limit, settings.show, "change the limits of a destination"),
+    "/destinations/{id:path}/secret": Action(settings.rotate, settings.show, "rotate a secret"),
+    "/pauses": Action(pauses.resume, pauses.listed, "end a pause"),
+    "/redrives": Action(plan.create, plan.new, "plan a redrive"),
+    "/redrives/halt": Action(redrives.halt_all, redrives.listed, "halt all redrives"),
+    "/redrives/{id}/decide": Action(redrive.decide, redrive.show, "approve or reject a redrive"),
+    "/redrives/{id}/start": Action(redrive.start, redrive.show, "release a redrive"),
+    "/redrives/{id}/halt": Action(redrive.halt, redrive.show, "halt a redrive"),
+    "/redrives/{id}/resume": Action(redrive.resume, redrive.show, "resume a redrive"),
+    "/redrives/{id}/rate": Action(redrive.set_rate, redrive.show, "change the rate of a redrive"),
+    "/redrives/{id}/end": Action(redrive.end, redrive.show, "end a redrive"),
+}
+
+
+_AT: Final[Mapping[Page, str]] = {page: path for path, page in PAGES.items()}
+OF_EVENTS: Final[frozenset[Page]] = frozenset(
+    {
+        *(deliveries.search, deliveries.hold, deliveries.release, redrive.download, signs.show, pauses.listed),
+        *(delivery.show, delivery.download, delivery.settle, delivery.hold, delivery.release, delivery.cancel),
+        *(redrives.listed, plan.new, plan.create, redrive.show, redrive.decide, redrive.start, redrive.halt),
+        *(redrive.resume, redrive.set_rate, redrive.end, redrives.halt_all, plan.making),
+    }
+)
+"""What is open to who may see some event types only: all others are about everything that goes somewhere."""
+
+
+class Console:
+    """The operator console of an application, for a server of its own or mounted under any path of another.
+
+    ``resolve_actor`` takes a request and says who asks, by what the application around it knows; without it people sign
+    in with a token of ``app.tokens``. ``origin``, as ``https://ops.example.com``, is needed only where a proxy changes
+    the Host header.
+    """
+
+    def __init__(self, app: Redrive, *, resolve_actor: ResolveActor | None = None, origin: str | None = None) -> None:
+        self._app = app
+        self._access = Access(app, resolve_actor, origin)
+        self._refusals = Refusals(app)
+        self._late = Late()
+        routes = [
+            Route("/static/{name}", self._asset),
+            Route("/sign-in", self._ask_in, methods=["GET"]),
+            Route("/sign-in", self._sign_in, methods=["POST"]),
+            Route("/sign-in/{link}", self._follow_link, methods=["GET"]),
+            Route("/sign-out", self._sign_out, methods=["POST"]),
+            Route("/theme", self._theme, methods=["POST"]),
+            Route("/metrics", Scraping(app, self._access, self._refusals).answer, methods=["GET"]),
+            *(Route(path, self._shown(page), methods=["GET"]) for path, page in PAGES.items()),
+            *(Route(path, self._done(action), methods=["POST"]) for path, action in ACTIONS.items()),
+            Route("/{path:path}", self._shown(_missing), methods=["GET", "POST", "PUT", "PATCH", "DELETE"]),
+        ]
+        self._router = Router(routes, redirect_slashes=False)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        await self._router(scope, receive, guarded(send) if scope["type"] == "http" else send)
+
+    # --- pages ---------------------------------------------------------------------------------------
+
+    def _shown(self, page: Page) -> Callable[[Request], Awaitable[Response]]:
+        async def endpoint(request: Request) -> Response:
+            return await self._answer(request, page, None)
+
+        return endpoint
+
+    def _done(self, action: Action) -> Callable[[Request], Awaitable[Response]]:
+        async def endpoint(request: Request) -> Response:
+            return await self._answer(request, action.act, action)
+
+        return endpoint
+
+    async def _answer(self, request: Request, page: Page, action: Action | None) -> Response:
+        doing = action.doing if action is not None else "look at a page"
+        asked = Asked(self._app, request, {}, None if action is None else _stands(action, request))
+        try:
+            if action is not None:
+                await self._access.check_page(request, doing)
+            actor = await self._access.actor(request)
+            if actor is None and self._access.guests:
+                await self._access.put_on_record(None, doing, "nobody is signed in")
+                raise Forbidden("nobody is signed in", hint="sign in first")
+            form = dict(await read_form(request)) if action is not None else {}
+        except RedriveError as exc:
+            return await run_in_threadpool(_refused, asked, exc)
+        secret, asked.form = form.pop(TOKEN, ""), form
+        if actor is not None:
+            return await self._visited(asked, actor, page, action)
+        if action is not None:
+            return await self._not_done(asked, action, secret.strip())
+        return RedirectResponse(asked.href("/sign-in", next=asked.here if asked.here != "/" else None), 303)
+
+    async def _visited(self, asked: Asked, actor: Actor, page: Page, action: Action | None) -> Response:
+        access = self._access
+        visit = Visit(asked, actor, self._refusals, self._late, guest=access.guests, origin=access.origin)
+        return await run_in_threadpool(_answered, visit, page, action)
+
+    async def _not_done(self, asked: Asked, action: Action, secret: str) -> Response:
+        """The answer to a form of somebody who is not signed in, mostly not any more: it says that nothing was done.
+
+        What was filled in stays in that page, and nowhere else; its button signs in and does it.
+        """
+        if secret:
+            try:
+                session = await run_in_threadpool(self._access.sign_in, asked.request, secret)
+                actor = await run_in_threadpool(self._access.holder, session)
+            except RedriveError as exc:
+                asked.error = exc
+            else:
+                response = await self._visited(asked, actor, action.act, action)
+                self._access.open_session(asked.request, response, session)
+                return response
+        return await run_in_threadpool(asked.render, "not-done.html", status=401, doing=action.doing, seen=SEEN)
+
+    async def _asset(self, request: Request) -> Response:
+        found = assets().get(request.path_params["name"])
+        if found is None:
+            return Response(status_code=404)
+        kept = {"cache-control": f"public, max-age={_YEAR_S}, immutable"}
+        return Response(found[1], media_type=found[0], headers=kept)
+
+    # --- coming in and going out ---------------------------------------------------------------------
+
+    async def _ask_in(self, request: Request) -> Response:
+        asked = Asked(self._app, request, {})
+        return await run_in_threadpool(asked.render, "sign-in.html", next=asked.given("next"))
+
+    async def _sign_in(self, request: Request) -> Response:
+        asked = Asked(self._app, request, {})
+        try:
+            await self._access.check_page(request, "sign in")
+            form = await read_form(request)
+            secret = await run_in_threadpool(self._access.sign_in, request, form.get("token", "").strip())
+        except RedriveError as exc:
+            asked.error = exc
+            return await run_in_threadpool(asked.render, "sign-in.html", next=asked.given("next"))
+        response = RedirectResponse(asked.back(form.get("next")), 303)
+        self._access.open_session(request, response, secret)
+        return response
+
+    async def _follow_link(self, request: Request) -> Response:
+        """Sign in by a link, once. The answer is a page that leads on: after a redirect, a browser that came from
+        elsewhere would keep the new cookie to itself.
+        """
+        asked = Asked(self._app, request, {})
+        if request.method == "HEAD":  # somebody only looks whether there is a page: that uses no link up
+            return Response()
+        try:
+            secret = await run_in_threadpool(self._access.sign_in, request, request.path_params["link"])
+        except RedriveError as exc:
+            asked.error = exc
+            return await run_in_threadpool(asked.render, "sign-in.html", next=None)
+        response = await run_in_threadpool(asked.render, "signed-in.html")
+        self._access.open_session(request, response, secret)
+        return response
+
+    async def _sign_out(self, request: Request) -> Response:
+        asked = Asked(self._app, request, {})
+        response = RedirectResponse(asked.href("/sign-in"), 303)
+        try:
+            await self._access.check_page(request, "sign out")
+            if secret := request.cookies.get(self._access.cookie):
+                await run_in_threadpool(self._app.tokens.sign_out, secret)
+        except RedriveError as exc:
+            return await run_in_threadpool(_refused, asked, exc)
+        self._access.remember(request, response, self._access.cookie, "", 0)
+        return response
+
+    async def _theme(self, request: Request) -> Response:
+        """Light, dark, as the system has it, and again."""
+        asked = Asked(self._app, request, {})
+        try:
+            await self._access.check_page(request, "change the theme")
+            form = await read_form(request)
+        except RedriveError as exc:
+            return await run_in_threadpool(_refused, asked, exc)
+        follows = dict(zip(("", *THEMES), (*THEMES, ""), strict=True))
+        response = RedirectResponse(asked.back(form.get("back")), 303)
+        chosen = follows.get(request.cookies.get(THEME, ""), "")
+        self._access.remember(request, response, THEME, chosen, _YEAR_S)
+        return response
+
+
+def _stands(action: Action, request: Request) -> str:
+    """The page that a form stands on, as a path in the console."""
+    return re.sub(r"{(\w+)[^}]*}", lambda name: str(request.path_params[name[1]]), _AT[action.page])
+
+
+def _answered(visit: Visit, page: Page, action: Action | None) -> Response:
+    """A page, or why there is none."""
+    try:
+        try:
+            if action is not None:
+                permit(visit.actor, Role.OPERATOR, action.doing)
+            if visit.event_types is not None and page not in OF_EVENTS:
+                if page is home.show:
+                    return visit.go("/deliveries")
+                if page is not _missing:
+                    raise Forbidden(f"that is not about events alone, and you may see {', '.join(visit.event_types)}")
+            return page(visit)
+        except Forbidden as exc:
+            entry = _put_on_record(visit, exc, action)
+            if action is None or exc.param not in visit.form:
+                return _denied(visit, exc, action, entry)
+            visit.error = exc  # it is about what was filled in, which can be filled in otherwise
+            return action.page(visit)
+        except (LedgerError, NotFound):
+            raise
+        except RedriveError as exc:
+            if action is None:
+                return _refused(visit, exc)
+            visit.error = exc
+            return action.page(visit)
+    except RedriveError as exc:
+        visit.error = None
+        return _refused(visit, exc)
+    except Exception as exc:
+        return failing.defect(visit, exc, posted=action is not None)
+
+
+def _doing(action: Action | None) -> str:
+    return action.doing if action is not None else "look at that page"
+
+
+def _put_on_record(visit: Visit, exc: Forbidden, action: Action | None) -> int | None:
+    """The audit's entry of a refusal."""
+    target = visit.request.path_params.get("id")
+    return visit.refusals.tell(visit.actor, f"{_doing(action)} {target or ''}".strip()[:200], exc.message)
+
+
+def _denied(visit: Visit, exc: Forbidden, action: Action | None, entry: int | None) -> Response:
+    response = visit.page(
+        "denied.html",
+        "",
+        "Not allowed",
+        doing=_doing(action),
+        why=exc,
+        back=visit.came_from if action is None else visit.back(visit.here),
+        entry=entry if visit.actor.sees_all else None,
+    )
+    response.status_code = exc.http_status
+    return response
+
+
+def _refused(asked: Asked, exc: RedriveError) -> Response:
+    if isinstance(exc, Unauthenticated):
+        return RedirectResponse(asked.href("/sign-in"), 303)
+    return failing.refused(asked, exc)
+
+
+def _missing(visit: Visit) -> Response:
+    raise NotFound("there is no such page")

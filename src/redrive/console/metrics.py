@@ -1,0 +1,58 @@
+"""``/metrics`` for Prometheus, to whoever may see everybody's work."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from starlette.concurrency import run_in_threadpool
+from starlette.requests import Request
+from starlette.responses import PlainTextResponse, Response
+
+from redrive.auth.denials import Refusals
+from redrive.console.access import Access
+from redrive.domain.actor import Actor, Role, permit
+from redrive.errors import Forbidden, RedriveError, Unauthenticated
+from redrive.insight.exporter import Scrapes
+from redrive.insight.metrics import CONTENT_TYPE
+
+if TYPE_CHECKING:
+    from redrive.app import Redrive
+
+
+class Scraping:
+    """Prometheus has a token of its own; somebody who is signed in may look, too."""
+
+    def __init__(self, app: Redrive, access: Access, refusals: Refusals) -> None:
+        self._app = app
+        self._access = access
+        self._refusals = refusals
+        self._scrapes = Scrapes(app.metrics)
+
+    async def answer(self, request: Request) -> Response:
+        """The metrics, or why there are none."""
+        try:
+            actor = await self._actor(request)
+            return await run_in_threadpool(self._told, actor)
+        except RedriveError as exc:
+            asked = {"www-authenticate": "Bearer"} if isinstance(exc, Unauthenticated) else None
+            return PlainTextResponse(f"{exc}\n", exc.http_status, asked)
+
+    async def _actor(self, request: Request) -> Actor:
+        scheme, _, secret = request.headers.get("authorization", "").partition(" ")
+        if scheme.lower() == "bearer":
+            return await run_in_threadpool(self._app.tokens.actor, secret.strip())
+        actor = await self._access.actor(request)
+        if actor is None:
+            raise Unauthenticated(
+                "metrics take a token: Authorization: Bearer TOKEN", hint="redrive token create --role viewer makes one"
+            )
+        return actor
+
+    def _told(self, actor: Actor) -> Response:
+        try:
+            permit(actor, Role.VIEWER, "read metrics, which are about everybody", None)
+        except Forbidden as exc:
+            self._refusals.tell(actor, "read metrics", exc.message)
+            raise
+        status, text = self._scrapes.answer()
+        return Response(text, status, media_type=CONTENT_TYPE)

@@ -1,0 +1,135 @@
+"""Reaping: expired leases, and waiting work past its age budget. Each function is one transaction's body."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+
+from redrive.domain.delivery import Cause, Closing, Disposition, Hold
+from redrive.domain.handlers import runs_user_code
+from redrive.domain.outcome import WORKER_LOST, Category
+from redrive.domain.ports import Reaped, at_once
+from redrive.errors import RedriveError
+from redrive.ledger.lifecycle import halt as halting
+from redrive.ledger.lifecycle.close import StateRow, bury, close_one, end_waiting, note, state_of
+from redrive.ledger.limits import pauses
+from redrive.ledger.statements import sql, steady
+from redrive.ledger.tx import Row, Tx, int_array
+
+_log = logging.getLogger("redrive.ledger")
+
+
+def reap(
+    tx: Tx,
+    now: int,
+    limit: int,
+    u: Sequence[float],
+    known: frozenset[tuple[str, int]],
+    lost_by: Callable[[int], int] = at_once,
+) -> Reaped:
+    """End lost workers' leases by the same policy as an error, and waiting work past its age budget.
+
+    ``lost_by`` says which leases that have run out are a lost worker's, see :meth:`WorkLedger.reap`.
+    ``known`` is every (handler, envelope version) that some live worker executes: it tells an age that ran out
+    in waiting for a decoder or a handler from one that simply ran out. ``u`` is cycled through. What waits under
+    a pause that stops ages is given its age back instead.
+    """
+    handlers = {handler for handler, _ in known}
+    stopping = pauses.stopping(tx)
+    spared = 0
+    whose: list[tuple[str, str]] = []
+
+    def lost(index: int, lease: Row) -> None:
+        seq, fence, generation, attempt, started_at, deferrals, worker = lease
+        closing = Closing(
+            seq,
+            fence,
+            generation,
+            attempt,
+            started_at,
+            deferrals,
+            WORKER_LOST,
+            u[index % len(u)],
+            max(0, now - started_at),
+        )
+        close_one(tx, now, worker, closing)
+        if (row := state_of(tx, seq)) is not None:
+            _suspect(tx, seq, generation, row)
+            whose.append((row.handler, row.destination))
+
+    def aged(_: int, waiting: Row) -> None:
+        nonlocal spared
+        seq, envelope_version = waiting
+        if stopping and pauses.spare(tx, now, seq, stopping):
+            spared += 1
+            return
+        _expire(tx, now, seq, envelope_version, handlers, known)
+
+    steady(tx, sort=False)
+    by = lost_by(now)
+    if by < now:
+        by = tx.rows(sql("worker_there"), (by,))[0][0] or 0
+    ended = _each(tx, sql("reap_leases"), by, limit, lost)
+    ages = _each(tx, sql("reap_ages"), now, limit, aged)
+    return Reaped(ended, ages - spared, more=limit in (ended, ages), lost=tuple(whose))
+
+
+def _suspect(tx: Tx, seq: int, generation: int, row: StateRow) -> None:
+    """What may have taken its worker down is attempted alone next: user code at once, a webhook, which runs none, from
+    its second loss on. Any end of that attempt but another loss puts it back among the others.
+    """
+    if row.disposition != Disposition.WAITING:
+        return
+    if runs_user_code(row.handler) or tx.rows(sql("solo_losses"), (seq, generation))[0][0] > 1:
+        tx.post(sql("solo_mark"), (seq,))
+
+
+def _each(tx: Tx, select: str, by: int, limit: int, act: Callable[[int, Row], None]) -> int:
+    """``act`` on up to ``limit`` rows whose time had run out by then, each alone: one that the ledger refuses to change
+    stops no other.
+    """
+    done = refused = 0
+    while done < limit and (rows := tx.rows(select, (by, limit - done, refused))):
+        for row in rows:
+            try:
+                with tx.savepoint():
+                    act(done, row)
+            except Exception as exc:
+                if not (isinstance(exc, RedriveError) or tx.refused(exc)):
+                    raise
+                if not refused:
+                    _log.error("delivery %d cannot be reaped: %s", row[0], exc)
+                refused += 1
+            else:
+                done += 1
+    return done
+
+
+def _expire(
+    tx: Tx,
+    now: int,
+    seq: int,
+    envelope_version: int,
+    handlers: set[str],
+    known: frozenset[tuple[str, int]],
+) -> None:
+    """End waiting work whose age budget has run out; never attempted, it may have lacked a reader."""
+    row = StateRow._make(tx.rows(sql("state_find"), (seq,))[0])
+    opened = halting.unattempted(tx, seq, row.generation) if row.attempt == 0 else None
+    if opened is not None:
+        tx.run(sql("redrive_withdraw"), (int_array(tx, [seq]),))
+        halting.give_back(tx, now, opened, seq, row.generation, row.fence)
+        return
+    category = row.last_category
+    if row.attempt == 0:
+        if row.handler not in handlers:
+            category = Category.UNKNOWN_HANDLER
+        elif (row.handler, envelope_version) not in known:
+            category = Category.UNDECODABLE
+        elif row.hold == Hold.DESTINATION_DISABLED:
+            category = Category.DESTINATION_DISABLED
+    category = category or Category.AGE
+    note(tx, now, seq, "expired", row.generation, row.fence, category)
+    ambiguous = bool(row.ambiguous)
+    end_waiting(tx, seq, row, Disposition.DEAD, category, ambiguous=ambiguous)
+    bury(tx, now, seq, row, Cause.AGE_EXHAUSTED, category, ambiguous)

@@ -1,0 +1,1 @@
+"""Rate limits, concurrency limits, queue depth limits and pauses."""

@@ -1,0 +1,151 @@
+"""What people call the things that gates stand over, and which gates they mean by a name.
+
+A webhook destination's gate is stored under its ID, which no other has; one that handlers call so themselves, under
+just that name, whichever tenant the work belongs to. The two may be called the same.
+"""
+
+from __future__ import annotations
+
+import difflib
+import shlex
+from collections import Counter
+from collections.abc import Collection
+from typing import Final
+
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.handlers import WEBHOOK
+from redrive.errors import InvalidInput, NotFound
+from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tx import Tx
+
+_LOOKED: Final = 10_000
+"""Routes with something waiting that are looked at."""
+
+
+class Names:
+    """Gates and destinations as people call them, and as commands take them. Each is read once."""
+
+    def __init__(self, tx: Tx) -> None:
+        self._tx = tx
+        self._known: dict[str, tuple[str, str, bool] | None] = {}
+
+    def _find(self, name: str) -> tuple[str, str, bool] | None:
+        """Tenant and name of a registered destination, and whether another tenant has one called so."""
+        if name not in self._known:
+            rows = self._tx.rows(sql("why_destination"), (name,))
+            self._known[name] = (rows[0][0], rows[0][1], bool(rows[0][6])) if rows else None
+        return self._known[name]
+
+    def destination(self, name: str) -> str:
+        """``orders``, or ``orders of tenant acme`` where others have one too; what is not registered as it is."""
+        found = self._find(name)
+        if found is None:
+            return name
+        return f"{found[1]} of tenant {found[0]}" if found[2] else found[1]
+
+    def gate(self, gate: Gate) -> str:
+        """``destination orders``, ``everything``."""
+        if gate.kind is GateKind.DESTINATION:
+            return f"destination {self.destination(gate.name)}"
+        return f"credential scope {gate.name}" if gate.kind is GateKind.CREDENTIAL else str(gate)
+
+    def options(self, gate: Gate) -> str:
+        """``--destination orders --tenant acme``, as commands about gates take it."""
+        if gate.kind is GateKind.ALL:
+            return "--all"
+        found = self._find(gate.name) if gate.kind is GateKind.DESTINATION else None
+        if found is not None:
+            return f"--destination {shlex.quote(found[1])} --tenant {shlex.quote(found[0])}"
+        return f"--{gate.kind.label} {shlex.quote(gate.name)}"
+
+
+def labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[str, str]:
+    """Names of destination gates as people tell them apart; one that is missing is told by its name. ``tenants`` are
+    those that whoever asks may know of.
+
+    ``acme``; ``acme of tenant one`` where several have one; ``acme (handlers' own)`` beside a registered one.
+    """
+    rows = [row for row in registry.listed(tx, None) if tenants is None or row.tenant in tenants]
+    count = Counter(row.name for row in rows)
+    found = {name: f"{name} (handlers' own)" for name in count}
+    for row in rows:
+        found[row.destination_id] = row.name if count[row.name] == 1 else f"{row.name} of tenant {row.tenant}"
+    return found
+
+
+def called(tx: Tx, gate: Gate) -> str:
+    """A gate as people call it, for one message: ``destination acme``."""
+    return Names(tx).gate(gate)
+
+
+def destination(tx: Tx, name: str, tenant: str | None) -> list[Gate]:
+    """The gates that a destination's name or ID may mean: a registered one's, then that of handlers' own.
+
+    Raises :class:`InvalidInput` for a name that several tenants have, and :class:`NotFound` for an ID that nobody has
+    and for a name that ``tenant`` does not have.
+    """
+    found = [row for row in registry.listed(tx, tenant) if name in (row.destination_id, row.name)]
+    if len(found) > 1:
+        whose = ", ".join(row.tenant for row in found)
+        raise InvalidInput(
+            f"tenants {whose} each have a destination {name!r}",
+            param="destination",
+            hint="give --tenant as well, or the destination's ID; what handlers call so is named with --as-is",
+        )
+    if not found and (tenant is not None or name.startswith("dst_")):
+        whose = "there is" if tenant is None else f"tenant {tenant!r} has"
+        meant = near(tx, Gate(GateKind.DESTINATION, name), tenant)
+        raise NotFound(
+            f"{whose} no destination {name!r}",
+            param="destination",
+            hint=(f"did you mean {meant}? " if meant else "") + "redrive destination list shows them",
+        )
+    gates = [Gate(GateKind.DESTINATION, row.destination_id) for row in found]
+    if tenant is None and not name.startswith("dst_"):
+        gates.append(Gate(GateKind.DESTINATION, name))
+    return gates
+
+
+def unknown(tx: Tx, *, destination: str | None, handler: str | None, tenant: str | None) -> NotFound | None:
+    """For a search that found nothing: the first of its names that nothing is known by, and which may have been meant.
+
+    None: all of them are known. ``destination`` is a registered one's ID, or what handlers call one of their own.
+    """
+    for kind, name in ((GateKind.DESTINATION, destination), (GateKind.HANDLER, handler), (GateKind.TENANT, tenant)):
+        if not name or seen(tx, Gate(kind, name)):
+            continue
+        what, whose = kind.label, None
+        if kind is GateKind.DESTINATION:
+            what, whose = f"registered destination{f' of tenant {tenant!r}' if tenant else ''}", tenant
+        meant = near(tx, Gate(kind, name), whose)
+        hint = None if meant is None else f"did you mean {meant}?"
+        return NotFound(f"no {what} is called {name!r}", param=kind.label, hint=hint)
+    return None
+
+
+def seen(tx: Tx, gate: Gate) -> bool:
+    """Whether anything is known of what a gate stands over: work, a destination, a worker, or that gate itself."""
+    if gate in (Gate(GateKind.ALL), Gate(GateKind.HANDLER, WEBHOOK)):
+        return True
+    if gate.kind is GateKind.DESTINATION and registry.find(tx, gate.name) is not None:
+        return True
+    if tx.rows(sql("gate_seen"), (int(gate.kind), gate.name))[0][0]:
+        return True
+    return gate.kind is GateKind.HANDLER and gate.name in _awaited(tx)
+
+
+def _awaited(tx: Tx) -> set[str]:
+    """The handlers that something waits for: it may be that no worker has ever had one."""
+    return {tx.rows(sql("route_name"), (route,))[0][0] for (route,) in tx.rows(sql("routes_waiting"), (_LOOKED,))}
+
+
+def near(tx: Tx, gate: Gate, tenant: str | None = None) -> str | None:
+    """A known name of the same kind that is nearly this one; of ``tenant``'s destinations where one is given."""
+    if tenant is not None:
+        known = [row.name for row in registry.listed(tx, tenant)]
+    else:
+        known = [row[0] for row in tx.rows(sql("gate_names"), (int(gate.kind),))]
+        known += _awaited(tx) if gate.kind is GateKind.HANDLER else []
+    close = difflib.get_close_matches(gate.name, [name for name in known if not name.startswith("dst_")], n=1)
+    return close[0] if close else None

@@ -1,0 +1,439 @@
+"""Gates as operators and the engine set them: limits, and blocks. Each function is one transaction's body.
+
+A gate has a row only while something is in force at it. Claims read the rows; see ``reserve_2`` (PostgreSQL) and
+:mod:`redrive.ledger.sqlite.fair`. Whoever changes what may start takes ``gates_lock`` first: once such a change has
+returned, nothing starts against it.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping
+from dataclasses import asdict, dataclass, replace
+from typing import Any, Final, NamedTuple
+
+from redrive.domain import gates
+from redrive.domain.gates import Breaker, Gate, GateKind, Limit, Rate, WhenFull
+from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.values import check_label
+from redrive.errors import Conflict, InvalidInput, NotFound
+from redrive.ledger.limits.gate_names import called
+from redrive.ledger.records import Record, iso
+from redrive.ledger.statements import sql
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tx import Tx
+
+OPERATOR: Final = "operator"
+CONFIGURATION: Final = "configuration"
+ANSWERS: Final = "answers"
+"""A pace that a destination's 429s have taught; see :mod:`redrive.ledger.limits.adaptive_rate`."""
+LISTED: Final = 10_000
+_LONGER_US: Final = 1_000_000
+"""A block that grows by less is not worth another line in the history."""
+
+
+class StoredGate(NamedTuple):
+    """A gate's row: ``gate_find`` and ``gate_list``, in their order."""
+
+    kind: int
+    name: str
+    number: int
+    tokens: int | None
+    per_us: int | None
+    interval_ns: int | None
+    burst: int | None
+    tat_ns: int
+    """When the bucket is full again."""
+    concurrency: int | None
+    weight: int
+    max_waiting: int | None
+    when_full: int
+    origin: str | None
+    limited_by: str | None
+    limited_at: int | None
+    blocked_at: int | None
+    blocked_until: int
+    blocked_why: str | None
+    pause: int | None
+    paused_until: int
+    breaker: int
+    breaker_since: int | None
+    breaker_until: int
+    breaker_opens: int
+    probe_seq: int | None
+    in_use: int
+
+    @property
+    def gate(self) -> Gate:
+        return Gate(GateKind(self.kind), self.name)
+
+    @property
+    def rate(self) -> Rate | None:
+        return None if self.tokens is None or self.per_us is None else Rate(self.tokens, self.per_us)
+
+    @property
+    def limit(self) -> Limit:
+        """What somebody has set here. A pace that answers have taught is nobody's."""
+        if self.origin == ANSWERS:
+            return Limit()
+        return Limit(self.rate, self.burst, self.concurrency, self.weight, self.max_waiting, WhenFull(self.when_full))
+
+
+@dataclass(frozen=True, slots=True)
+class GateView(Record):
+    """One gate with something in force. Times are microseconds UTC."""
+
+    kind: str
+    name: str
+    rate: str | None
+    burst: int | None
+    tokens: int | None
+    """Attempts that may start now."""
+    concurrency: int | None
+    in_use: int
+    """Open leases that hold a place under ``concurrency``."""
+    utilisation: float | None
+    """The share of the rate's bucket, or of the places, that is in use: the larger one; 1 is full."""
+    weight: int
+    max_waiting: int | None
+    when_full: str
+    origin: str | None
+    """Of the limits: ``operator``, ``configuration``, or ``answers`` for a rate that its answers 429 have taught."""
+    limited_by: str | None
+    limited_at: int | None
+    blocked_at: int | None
+    blocked_until_at: int | None
+    blocked_why: str | None
+    paused: bool
+    paused_until_at: int | None
+    """None while paused: until somebody resumes."""
+    breaker: str
+    breaker_since_at: int | None
+    breaker_until_at: int | None
+    """When the next delivery tries it, or the one that tries it now must have ended."""
+    next_token_at: int | None
+    """When the next attempt may start, where no token is left."""
+
+    @property
+    def gate(self) -> Gate:
+        return Gate(GateKind[self.kind.upper()], self.name)
+
+    @property
+    def limit(self) -> Limit:
+        """What somebody has set here. A pace that answers have taught is nobody's."""
+        if self.origin == ANSWERS:
+            return Limit()
+        rate, full = None if self.rate is None else Rate.parse(self.rate), WhenFull[self.when_full.upper()]
+        return Limit(rate, self.burst, self.concurrency, self.weight, self.max_waiting, full)
+
+    @property
+    def in_force(self) -> bool:
+        """Whether anything still is: a row in which all is over stays until a worker tidies up."""
+        return self.origin is not None or self.blocked_until_at is not None or self.paused or self.breaker != "closed"
+
+    @property
+    def full(self) -> bool:
+        """Whether every place is taken."""
+        return self.concurrency is not None and self.in_use >= self.concurrency
+
+
+def view(row: StoredGate, now: int) -> GateView:
+    """What a gate's row means at a time."""
+    left = next_token_at = None
+    used = []
+    if row.interval_ns is not None and row.burst is not None:
+        left = gates.tokens(row.tat_ns, row.interval_ns, row.burst, now)
+        used.append(1 - left / row.burst)
+        if left == 0:
+            next_token_at = gates.refilled_at(row.tat_ns, row.interval_ns, row.burst, 1)
+    if row.concurrency is not None:
+        used.append(row.in_use / row.concurrency)
+    blocked = row.blocked_until > now
+    paused = row.pause is not None and row.paused_until > now
+    breaker = Breaker(row.breaker)
+    return GateView(
+        kind=GateKind(row.kind).label,
+        name=row.name,
+        rate=None if row.rate is None else str(row.rate),
+        burst=row.burst,
+        tokens=left,
+        concurrency=row.concurrency,
+        in_use=row.in_use,
+        utilisation=round(max(used), 4) if used else None,
+        weight=row.weight,
+        max_waiting=row.max_waiting,
+        when_full=WhenFull(row.when_full).label,
+        origin=row.origin,
+        limited_by=row.limited_by,
+        limited_at=row.limited_at,
+        blocked_at=row.blocked_at if blocked else None,
+        blocked_until_at=row.blocked_until if blocked else None,
+        blocked_why=row.blocked_why if blocked else None,
+        paused=paused,
+        paused_until_at=row.paused_until if paused and row.paused_until < gates.FOREVER else None,
+        breaker=breaker.label,
+        breaker_since_at=row.breaker_since if breaker else None,
+        breaker_until_at=row.breaker_until if breaker else None,
+        next_token_at=next_token_at,
+    )
+
+
+def check(gate: Gate, limit: Limit) -> None:
+    """Raises :class:`InvalidInput` for a limit that this kind of gate cannot have."""
+    if limit.weight != 1 and gate.kind is not GateKind.TENANT:
+        raise InvalidInput("only a tenant has a weight", param="weight", hint="give --tenant")
+    if limit.max_waiting is not None and gate.kind in (GateKind.ALL, GateKind.CREDENTIAL):
+        raise InvalidInput(
+            "what may wait is bounded for a tenant, a destination or a handler",
+            param="max_waiting",
+            hint="give --tenant, --destination or --handler",
+        )
+    if (gate.kind is GateKind.ALL) != (gate.name == ""):
+        raise InvalidInput(f"a limit for {gate.kind.label} needs its name, or none for everything", param="name")
+    if gate.name:
+        check_label(gate.name, gate.kind.label)
+
+
+def stored(tx: Tx, gate: Gate) -> StoredGate | None:
+    """A gate's row, or None where nothing is in force at it."""
+    rows = tx.rows(sql("gate_find"), (int(gate.kind), gate.name))
+    return StoredGate._make(rows[0]) if rows else None
+
+
+def _listed(tx: Tx) -> list[StoredGate]:
+    return [StoredGate._make(row) for row in tx.rows(sql("gate_list"), (LISTED,))]
+
+
+def find(tx: Tx, now: int, gate: Gate) -> GateView | None:
+    """One gate, or None where nothing is in force at it."""
+    row = stored(tx, gate)
+    return None if row is None else view(row, now)
+
+
+def every(tx: Tx, now: int) -> list[GateView]:
+    """Every gate with something in force, by kind and name."""
+    return [view(row, now) for row in _listed(tx)]
+
+
+def limit_at(tx: Tx, gate: Gate) -> Limit:
+    """What somebody has set at a gate; an empty limit where nobody has."""
+    row = stored(tx, gate)
+    return Limit() if row is None else row.limit
+
+
+def over(tx: Tx, now: int, handler: str, destination: str, tenant: str) -> list[GateView]:
+    """The gates that stand over a delivery, in the order of their kinds."""
+    found = [find(tx, now, gate) for gate in names(tx, handler, destination, tenant)]
+    return [one for one in found if one is not None]
+
+
+def names(tx: Tx, handler: str, destination: str, tenant: str) -> list[Gate]:
+    """Every gate that may stand over a delivery."""
+    listed = [Gate(GateKind.ALL), Gate(GateKind.HANDLER, handler)]
+    if destination:
+        listed.append(Gate(GateKind.DESTINATION, destination))
+    listed.append(Gate(GateKind.TENANT, tenant))
+    credential = credential_of(tx, handler, destination)
+    return [*listed, Gate(GateKind.CREDENTIAL, credential)] if credential else listed
+
+
+def credential_of(tx: Tx, handler: str, destination: str) -> str | None:
+    """The credential scope of a webhook destination, or None."""
+    if not has_registered_destinations(handler):
+        return None
+    rows = tx.rows(sql("credential_of"), (destination,))
+    found: str | None = rows[0][0] if rows else None
+    return found
+
+
+def answering(tx: Tx, handler: str, destination: str) -> Gate:
+    """Whom a destination's answer speaks for: itself, or all that share its credential."""
+    credential = credential_of(tx, handler, destination)
+    return Gate(GateKind.CREDENTIAL, credential) if credential else Gate(GateKind.DESTINATION, destination)
+
+
+def set_limit(
+    tx: Tx,
+    now: int,
+    gate: Gate,
+    limit: Limit,
+    *,
+    actor: str,
+    reason: str | None = None,
+    origin: str = OPERATOR,
+    cleared: bool = False,
+) -> GateView:
+    """Permit just this much at a gate from now on; an empty limit clears it. Open leases count at once.
+
+    What an operator has set stays until an operator clears it, whatever the configuration says. Raises
+    :class:`InvalidInput` as :func:`check`. ``cleared`` is what the audit trail calls it.
+    """
+    check(gate, limit)
+    limit = _filled(limit)
+    tx.rows(sql("gates_lock"))
+    row = stored(tx, gate)
+    before, whose = (Limit(), None) if row is None else (row.limit, row.origin)
+    key = (int(gate.kind), gate.name)
+    rate = limit.rate
+    number = tx.rows(
+        sql("gate_limit_set"),
+        (
+            *key,
+            None if rate is None else rate.tokens,
+            None if rate is None else rate.per_us,
+            None if rate is None else rate.interval_ns,
+            limit.burst,
+            limit.concurrency,
+            limit.weight,
+            limit.max_waiting,
+            int(limit.when_full),
+            None if limit.empty else origin,
+            None if limit.empty else actor,
+            None if limit.empty else now,
+        ),
+    )[0][0]
+    if limit.concurrency is None:
+        tx.run(sql("permits_drop"), (number,))
+    elif before.concurrency is None:
+        tx.run(sql("permits_of_leases"), (number, *key))
+    if before != limit or whose != (None if limit.empty else origin):
+        action = "limit.cleared" if cleared or limit.empty else "limit.set"
+        append_audit(tx, now, actor, action, str(gate), reason, _limit_json(before), _limit_json(limit))
+    after = find(tx, now, gate)
+    assert after is not None  # it has just been written
+    tidy(tx, now)
+    return after
+
+
+def clear_limit(
+    tx: Tx,
+    now: int,
+    gate: Gate,
+    *,
+    actor: str,
+    reason: str | None = None,
+    configured: Mapping[Gate, Limit] | None = None,
+) -> GateView:
+    """Take an operator's limit away; what the configuration permits there holds again.
+
+    Raises :class:`NotFound` where there is none, and :class:`Conflict` for one that ``configured`` itself has.
+    """
+    tx.rows(sql("gates_lock"))
+    row = stored(tx, gate)
+    if row is None or row.origin is None:
+        raise NotFound(
+            f"there is no limit on {called(tx, gate)}",
+            param="gate",
+            hint="redrive limit list shows those that there are",
+        )
+    limit = (configured or {}).get(gate)
+    if limit is not None and row.origin == CONFIGURATION:
+        raise Conflict(
+            f"the limit on {called(tx, gate)} is the configuration's",
+            param="gate",
+            hint="take it out there, or set another over it: redrive limit set",
+        )
+    origin = OPERATOR if limit is None else CONFIGURATION
+    return set_limit(tx, now, gate, limit or Limit(), actor=actor, reason=reason, origin=origin, cleared=True)
+
+
+def apply_configured(tx: Tx, now: int, limits: Mapping[Gate, Limit], *, actor: str) -> None:
+    """Make the configuration's limits hold, but where an operator has set others. Repeating it changes nothing."""
+    for gate, limit in limits.items():
+        check(gate, limit)
+    if not _amiss(tx, limits):
+        return  # as nearly always: no claim has to wait
+    tx.rows(sql("gates_lock"))
+    amiss = _amiss(tx, limits)
+    lock_rows(tx, amiss.keys())
+    for gate, limit in amiss.items():
+        set_limit(tx, now, gate, limit, actor=actor, origin=CONFIGURATION)
+
+
+def _amiss(tx: Tx, limits: Mapping[Gate, Limit]) -> dict[Gate, Limit]:
+    """Where something else is in force than the configuration says and no operator has said so."""
+    known = {row.gate: row for row in _listed(tx) if row.origin not in (None, ANSWERS)}
+    found = {gate: Limit() for gate, row in known.items() if row.origin == CONFIGURATION and gate not in limits}
+    for gate, limit in limits.items():
+        row = known.get(gate)
+        if row is None:
+            if not limit.empty:
+                found[gate] = limit
+        elif row.origin == CONFIGURATION and row.limit != _filled(limit):
+            found[gate] = limit
+    return found
+
+
+def _filled(limit: Limit) -> Limit:
+    """As it is stored: with its burst."""
+    if limit.rate is None or limit.burst is not None:
+        return limit
+    return replace(limit, burst=limit.rate.default_burst)
+
+
+def _limit_json(limit: Limit) -> str | None:
+    """A limit as the audit stores it."""
+    if limit.empty:
+        return None
+    values = {name: value for name, value in asdict(limit).items() if value is not None}
+    if limit.rate is not None:
+        values["rate"] = str(limit.rate)
+    values["when_full"] = limit.when_full.label
+    return json.dumps(values, sort_keys=True)
+
+
+def lock_rows(tx: Tx, there: Collection[Gate] = (), made: Collection[Gate] = ()) -> None:
+    """Lock gates for a transaction that changes several, in the order in which claims do, so that no two transactions
+    wait for each other. Those of ``made`` that have no row get one first, in the order of their names, because another
+    transaction may be making the same.
+    """
+    if tx.dialect == "sqlite" or len({*there, *made}) < 2:
+        return  # SQLite has one writer; and whoever needs a single lock waits for it without holding another
+    if made:
+        tx.run(sql("gates_make"), (_keys(made),))
+    tx.rows(sql("gate_rows_lock"), (_keys({*there, *made}),))
+
+
+def _keys(gates: Collection[Gate]) -> str:
+    return json.dumps([{"kind": int(gate.kind), "name": gate.name} for gate in sorted(gates)])
+
+
+def block(tx: Tx, now: int, gate: Gate, until: int, why: str) -> None:
+    """Let nothing start there before ``until``; a longer block stays."""
+    row = stored(tx, gate)
+    before = 0 if row is None else row.blocked_until
+    tx.post(sql("gate_block"), (int(gate.kind), gate.name, now, until, why))
+    if until > max(before, now) + (_LONGER_US if before > now else 0):
+        event(tx, now, gate, "blocked", why, until)
+
+
+def unblock(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str, closed: bool = False) -> None:
+    """Let a blocked gate go; ``closed`` says that its breaker was open, and no longer is. Raises :class:`NotFound`."""
+    standing = find(tx, now, gate)
+    if not tx.run(sql("gate_unblock"), (int(gate.kind), gate.name, now)) and not closed:
+        raise NotFound(f"{called(tx, gate)} is not blocked, and its breaker is not open", param="gate")
+    before: dict[str, str | None] = {"breaker": "open"} if closed else {}
+    if standing is not None and standing.blocked_until_at is not None:
+        before |= {"blocked_until": iso(standing.blocked_until_at), "why": standing.blocked_why}
+    append_audit(tx, now, actor, "gate.unblocked", str(gate), reason, json.dumps(before) if before else None)
+    event(tx, now, gate, "unblocked", reason)
+    tidy(tx, now)
+
+
+def event(tx: Tx, now: int, gate: Gate, what: str, why: str, until: int | None = None) -> None:
+    """A line in a gate's history."""
+    tx.run(sql("gate_event_insert"), (now, until, int(gate.kind), gate.name, what, why))
+
+
+def history(tx: Tx, gate: Gate, limit: int = 20) -> list[tuple[int, int | None, str, str]]:
+    """(at, until, what, why), newest first."""
+    rows: list[Any] = tx.rows(sql("gate_events"), (int(gate.kind), gate.name, limit))
+    return [tuple(row) for row in rows]
+
+
+def tidy(tx: Tx, now: int) -> int:
+    """Drop the rows of gates at which nothing is in force any more; returns how many."""
+    gone = tx.rows(sql("gate_tidy"), (now,))
+    for (number,) in gone:
+        tx.run(sql("permits_drop"), (number,))
+    return len(gone)

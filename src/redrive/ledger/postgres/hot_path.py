@@ -1,0 +1,193 @@
+"""The hot path: claims, closes and heartbeats, each on a connection and a thread of its own."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Sequence
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from redrive.domain import identity
+from redrive.domain.delivery import Closed, Closing, Lease
+from redrive.domain.ports import Claimed, Extended, Granted, Wants, unheard
+from redrive.ledger.lifecycle.cancelled_claims import Leftovers
+from redrive.ledger.postgres import close as closing
+from redrive.ledger.postgres.connect import state_of
+from redrive.ledger.postgres.connections import Dedicated
+from redrive.ledger.postgres.round_robin import Turns, read
+from redrive.ledger.postgres.statements import array
+from redrive.ledger.postgres.transact import Transactions
+from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
+from redrive.ledger.statements import sql
+
+if TYPE_CHECKING:
+    import psycopg
+
+T = TypeVar("T")
+LOST_CLAIM_S: Final = 6.0
+"""Seconds for which a claim may go on at the server after its client is gone: it waits 5 s for a lock at most."""
+LOOKS: Final = 5
+LOOK_AGAIN_S: Final = 0.04
+"""An outcome whose delivery is locked is tried so often, so far apart, before the worker is told to keep it."""
+LOCK_NOT_AVAILABLE: Final = "55P03"
+_route = lru_cache(maxsize=4096)(identity.route_of)
+
+
+class HotPath:
+    """What workers of this process ask again and again. See ``domain.ports.WorkLedger`` for the methods."""
+
+    def __init__(self, transactions: Transactions) -> None:
+        self._url = url = transactions.url
+        self._observe = transactions.observe
+        self._statement = transactions.statement
+        self._claims = Dedicated(url, "claim")
+        self._closes = Dedicated(url, "close")
+        self._beats = Dedicated(url, "beat")
+        self._seen: dict[int, int] = {}
+        """The latest ``started_at`` that each of this process's workers was given."""
+        self._unsure: set[int] = set()
+        """Workers whose last claim may have been committed without their knowing."""
+        self._claimers: dict[int, int] = {}
+        """The server process that was last sent each one's claim."""
+        self._turns: dict[int, Turns] = {}
+        self._leftovers = Leftovers()
+
+    def close(self) -> None:
+        """Finish what is queued and close the connections."""
+        for connection in (self._claims, self._closes, self._beats):
+            connection.close()
+
+    async def claim(
+        self,
+        worker: int,
+        routes: Sequence[tuple[str, int]],
+        wants: Wants,
+        lease_us: int,
+        *,
+        solo: bool = False,
+        without: Sequence[tuple[str, str]] = (),
+        granted: Granted = unheard,
+    ) -> Claimed:
+        if sum(wants) <= 0 or not routes:
+            return Claimed([], [])
+        turns = self._turns.setdefault(worker, Turns())
+        order = turns.rota.order(routes, wants)
+        numbers = [_route(*route) for route in order]
+        query, left_out = ("reserve_without", (json.dumps(without),)) if without else ("reserve", ())
+
+        def claim(conn: psycopg.Connection[Any], again: bool) -> Claimed:
+            unsure = again or worker in self._unsure
+            since = self._seen.get(worker, 0)
+            if unsure:
+                self._await_lost_claim(conn, worker)
+            self._unsure.add(worker)
+            self._claimers[worker] = conn.info.backend_pid
+            params = (worker, array(numbers), *wants, lease_us, since, unsure, solo, *turns.params(numbers, sum(wants)))
+            rows = self._statement(conn, "reserve", lambda tx: tx.rows(sql(query), (*params, *left_out)))
+            self._unsure.discard(worker)
+            # Leases of a claim whose answer was lost come alone.
+            info = read(rows.pop()[-1]) if rows and rows[-1][0] is None else None
+            if rows:
+                # Not the last row's: what stands under a limit begins later, once the claim has the limit's lock.
+                self._seen[worker] = newest = max(since, *(row[11] for row in rows))
+                self._observe(newest)
+            leases = [Lease._make(row[:23]) for row in rows]
+            granted(leases)
+            turns.rota.served(order, wants, leases)
+            dwells = [row[11] - row[23] for row in rows]
+            if info is None:
+                return Claimed(leases, dwells, more=True)
+            turns.learn(info)
+            more, look_at = turns.settle(info, len(leases))
+            return Claimed(
+                leases,
+                dwells,
+                look_at,
+                more=more,
+                probes=frozenset(info["probes"]),
+                solo=info["solo"],
+                closed=info["closed"],
+                full=info["full"],
+                lock_wait_us=info["waited"],
+            )
+
+        return await self._leftovers.wait(worker, self._claims.start(claim))
+
+    async def leftover(self, worker: int) -> list[Lease]:
+        return await self._leftovers.take(worker)
+
+    def _await_lost_claim(self, conn: psycopg.Connection[Any], worker: int) -> None:
+        """The server may still be at the claim whose connection was lost: what it commits later, nobody would know of.
+
+        Behind a pooler nobody can tell which process that is; then such leases run out and are charged.
+        """
+        pid = self._claimers.get(worker)
+        end = time.monotonic() + LOST_CLAIM_S
+        while pid is not None and not self._url.pooled and time.monotonic() < end:
+            if not PsycopgTx(conn, self._url.schema).rows(sql("claim_running"), (pid,))[0][0]:
+                return
+            time.sleep(0.02)
+
+    async def close_attempts(self, worker: int, closings: Sequence[Closing]) -> list[Closed]:
+        def work(conn: psycopg.Connection[Any], again: bool) -> list[Closed]:
+            done: set[tuple[int, int]] = set()
+            for group, members in closing.successes(closings).items():
+                done |= self._close_group(conn, worker, group, members)
+            if len(done) == len(closings):
+                return [Closed.APPLIED] * len(closings)
+            results = []
+            for c in closings:
+                # One that is there twice is the second time one of the rest.
+                results.append(Closed.APPLIED if (c.seq, c.fence) in done else Closed.LATER)
+                done.discard((c.seq, c.fence))
+            for number in range(LOOKS):
+                left = [index for index, closed in enumerate(results) if closed is Closed.LATER]
+                if not left:
+                    break
+                if number:  # somebody's transaction holds them, mostly for a moment only
+                    time.sleep(LOOK_AGAIN_S)
+                rest = self._close_rest(conn, worker, [closings[index] for index in left])
+                for index, closed in zip(left, rest, strict=True):
+                    results[index] = closed
+            return results
+
+        return await self._closes.run(work)
+
+    def _close_group(
+        self, conn: psycopg.Connection[Any], worker: int, group: closing.Group, members: Sequence[Closing]
+    ) -> set[tuple[int, int]]:
+        try:
+            return self._statement(conn, "close", lambda tx: closing.close_group(tx, worker, group, members))
+        except Exception as exc:
+            if state_of(exc) != LOCK_NOT_AVAILABLE:
+                raise
+            return set()
+
+    def _close_rest(self, conn: psycopg.Connection[Any], worker: int, rest: Sequence[Closing]) -> list[Closed]:
+        def work(tx: PostgresTx) -> list[Closed]:
+            now: int = tx.rows(sql("clock_read"))[0][0]
+            return closing.close_rest(tx, now, worker, rest)
+
+        if self._url.pooled:
+            return self._statement(conn, "close", work, framed=True)
+        with conn.pipeline():
+            return self._statement(conn, "close", work, framed=True)
+
+    async def extend(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> set[int]:
+        return (await self._beats.run(self._extending(worker, leases, lease_us))).lost
+
+    def extend_sync(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> Extended:
+        return self._beats.call(self._extending(worker, leases, lease_us))
+
+    def _extending(
+        self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int
+    ) -> Callable[[psycopg.Connection[Any], bool], Extended]:
+        ordered = sorted(leases)
+        params = (worker, array(seq for seq, _ in ordered), array(fence for _, fence in ordered), lease_us)
+
+        def work(conn: psycopg.Connection[Any], again: bool) -> Extended:
+            ((lost, untouched),) = self._statement(conn, "extend", lambda tx: tx.rows(sql("extend_leases"), params))
+            return Extended(set(lost), frozenset(untouched))
+
+        return work

@@ -1,0 +1,162 @@
+"""The clauses that searches share."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+import sqlalchemy as sa
+
+from redrive.domain.effect import TELLING, UNSURE_STATUSES
+from redrive.domain.outcome import SUCCESS, Category, Flag, OutcomeKind
+from redrive.ledger.queries import schema
+from redrive.ledger.queries.ambiguity import REPORTS
+from redrive.ledger.queries.criteria import AuditFilter as AuditFilter
+from redrive.ledger.queries.criteria import DeadFilter as DeadFilter
+from redrive.ledger.queries.criteria import DeliveryFilter as DeliveryFilter
+from redrive.ledger.queries.schema import attempt, compiled, transition
+from redrive.ledger.tables.audit import CLOCK, CLOCK_REPAIRED
+from redrive.ledger.tx import Row, Tx
+
+Clause = sa.ColumnElement[bool]
+Select = sa.Select[Any]
+_APART_US: Final = 600_000_000
+"""How far the order of keys and the order of times may differ where transactions run side by side: each takes its
+time and its keys while it waits for others, and no statement of ours lasts longer than a minute."""
+HIGHEST: Final = 2**63 - 1
+
+
+def equal(columns: Any, filters: object, names: Sequence[str]) -> list[Clause]:
+    """A clause for each named field that the filter gives."""
+    values = [(name, getattr(filters, name)) for name in names]
+    return [columns[name] == value for name, value in values if value is not None]
+
+
+def of_types(tx: Tx, event_type: sa.ColumnElement[Any], filters: DeadFilter | DeliveryFilter) -> list[Clause]:
+    """Clauses on an event's type. On both databases the function ``filter_matches`` says what an event filter wants."""
+    clauses: list[Clause] = [] if filters.event_type is None else [event_type == filters.event_type]
+    if filters.event_types is not None:
+        known = sa.func if tx.dialect == "sqlite" else getattr(sa.func, getattr(tx, "schema"))  # noqa: B009
+        wanted = (known.filter_matches(text, event_type, type_=sa.Boolean) for text in filters.event_types)
+        clauses.append(sa.or_(sa.false(), *wanted))
+    return clauses
+
+
+def in_doubt(seq: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
+    """Whether the effect of the delivery ``seq`` is in doubt, as ``redrive.domain.effect.judge`` has it."""
+    one, later = attempt.alias("one"), attempt.alias("later")
+    ruled_out = _exists(later, later.c.seq == one.c.seq, later.c.fence > one.c.fence, _has(later, Flag.RULED_OUT))
+    may_have_acted = sa.or_(
+        one.c.outcome == OutcomeKind.UNKNOWN.value,
+        sa.and_(one.c.outcome == OutcomeKind.RETRYABLE.value, one.c.category == Category.HANDLER_ERROR.value),
+        one.c.status.in_(sorted(UNSURE_STATUSES)),
+        _has(one, TELLING),
+    )
+    return sa.and_(
+        _exists(one, one.c.seq == seq, may_have_acted, ~ruled_out), *(~success.exists() for success in _successes(seq))
+    )
+
+
+def took_effect(seq: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
+    """Whether the delivery ``seq`` took effect: of a dead one, that was reported too late to count.
+
+    One question in two parts: of two that are joined by OR, PostgreSQL may answer each for all deliveries at once.
+    """
+    return sa.union_all(*_successes(seq)).exists()
+
+
+def _successes(seq: sa.ColumnElement[Any]) -> tuple[Select, Select]:
+    """What finds a success of the delivery ``seq``: of an attempt, or reported later."""
+    success = attempt.alias("success")
+    return (
+        _one(success, success.c.seq == seq, success.c.outcome.in_([kind.value for kind in SUCCESS])),
+        _one(transition, transition.c.seq == seq, transition.c.kind.in_(REPORTS)),
+    )
+
+
+def brought_back(redrive_id: str, seq: sa.ColumnElement[int], *clauses: Clause) -> Clause:
+    """Whether a redrive has brought the delivery ``seq`` back, in a generation of which the ``clauses`` hold."""
+    g, r = schema.generation, schema.redrive
+    number = sa.select(r.c.redrive).where(r.c.redrive_id == redrive_id).scalar_subquery()
+    return _exists(g, g.c.seq == seq, g.c.redrive_item == number, *clauses)
+
+
+def _has(table: Any, flag: Flag) -> sa.ColumnElement[bool]:
+    found: sa.ColumnElement[bool] = table.c.flags.op("&")(int(flag)) != 0
+    return found
+
+
+def _exists(table: Any, *clauses: sa.ColumnElement[bool]) -> sa.ColumnElement[bool]:
+    return _one(table, *clauses).exists()
+
+
+def _one(table: Any, *clauses: sa.ColumnElement[bool]) -> Select:
+    return sa.select(sa.literal(1)).select_from(table).where(*clauses).correlate_except(table)
+
+
+def between(column: sa.ColumnElement[Any], since: int | None, until: int | None) -> list[Clause]:
+    """Clauses on a time; ``until`` is exclusive."""
+    clauses: list[Clause] = []
+    if since is not None:
+        clauses.append(column >= since)
+    if until is not None:
+        clauses.append(column < until)
+    return clauses
+
+
+def walk(columns: Sequence[sa.ColumnElement[Any]], values: Sequence[str], low: int | None, high: int | None) -> Clause:
+    """The rows of an index on ``columns`` that begin with ``values``, the last column from ``low`` to below ``high``.
+
+    For PostgreSQL: written as row comparisons, not as equalities, only this very index can give the order as well.
+    """
+    row = sa.tuple_(*columns)
+    least = sa.tuple_(*map(sa.literal, values), sa.literal(-1 if low is None else low))
+    most = sa.tuple_(*map(sa.literal, values), sa.literal(HIGHEST if high is None else high))
+    return sa.and_(row >= least, row < most)
+
+
+def keys_between(
+    tx: Tx,
+    key: sa.ColumnElement[int],
+    time: sa.ColumnElement[int],
+    since: int | None,
+    until: int | None,
+    *,
+    certain: bool = False,
+) -> tuple[int | None, int | None]:
+    """The keys that two instants fall between: keys and ledger time grow together.
+
+    No row between the instants lies outside; where transactions run side by side, some rows around them lie inside.
+    ``certain``: the other way round, so that every row inside is between the instants, and some may lie outside.
+    Not where somebody set the clock back: then the times alone decide.
+    """
+    if since is None and until is None:
+        return None, None
+    apart = _APART_US if tx.dialect == "postgres" else 0
+    apart = -apart if certain else apart
+    a = schema.audit.c
+    repaired = sa.select(a.audit).where(a.target == CLOCK, a.action == CLOCK_REPAIRED).limit(1)
+    if tx.dialect == "sqlite" and tx.rows(*compiled(tx, repaired)):
+        return None, None
+    low, high = (tx.rows(*compiled(tx, sa.select(end(key))))[0][0] for end in (sa.func.min, sa.func.max))
+    if low is None:
+        return None, None
+    probe = sa.select(key, time).where(key >= 0).order_by(key).limit(1)
+    text, values = compiled(tx, probe)
+
+    def first_at(instant: int) -> int:
+        """The lowest key whose time is ``instant`` or later."""
+        lower, upper = int(low), int(high) + 1
+        while lower < upper:
+            middle = (lower + upper) // 2
+            found: Row = tx.rows(text, (middle, *values[1:]))[0]
+            if found[1] >= instant:
+                upper = middle
+            else:
+                lower = found[0] + 1
+        return lower
+
+    return (
+        None if since is None else first_at(since - apart),
+        None if until is None else first_at(until + apart),
+    )

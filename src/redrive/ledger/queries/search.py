@@ -1,0 +1,429 @@
+"""Searches with dynamic filters, a page at a time, newest first.
+
+Paging is by key: a page costs the same however deep it is, and rows that arrive meanwhile shift nothing. The
+list and the count of dead letters use one predicate, so that they cannot disagree.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final, Generic, TypeVar
+
+import sqlalchemy as sa
+
+from redrive.domain.delivery import DeadLetterState
+from redrive.domain.gates import GateKind
+from redrive.domain.identity import from_text, to_text
+from redrive.errors import InvalidInput
+from redrive.ledger.queries.ambiguity import judged
+from redrive.ledger.queries.builder import beside, bounded_statement, delivery_statement, unindexed
+from redrive.ledger.queries.filters import (
+    HIGHEST,
+    AuditFilter,
+    Clause,
+    DeadFilter,
+    DeliveryFilter,
+    Select,
+    between,
+    brought_back,
+    equal,
+    in_doubt,
+    keys_between,
+    of_types,
+    took_effect,
+    walk,
+)
+from redrive.ledger.queries.schema import (
+    attempt,
+    audit,
+    compiled,
+    dead_letter,
+    delivery,
+    destination,
+    event,
+    generation,
+    identity,
+    redrive,
+)
+from redrive.ledger.queries.timeline import missing
+from redrive.ledger.records import Count, DeadCount, DeadLetterView, DeliveryView
+from redrive.ledger.statements import sql, steady
+from redrive.ledger.tables.audit import AuditEntry
+from redrive.ledger.tx import Tx
+
+__all__ = [
+    "AuditFilter",
+    "DeadFilter",
+    "DeliveryFilter",
+    "Page",
+    "audit_statement",
+    "count_dead",
+    "count_statement",
+    "dead_statement",
+    "delivery_statement",
+    "search_audit",
+    "search_dead",
+    "search_deliveries",
+]
+
+T = TypeVar("T")
+MAX_PAGE: Final = 1000
+
+
+@dataclass(frozen=True, slots=True)
+class Page(Generic[T]):
+    """Some of what was found, and the cursor that the next page starts after; None at the end."""
+
+    items: list[T]
+    next: str | None
+
+
+def search_deliveries(
+    tx: Tx, filters: DeliveryFilter, after: str | int | None = None, limit: int = 50
+) -> Page[DeliveryView]:
+    """Deliveries that match, newest first. ``after`` is the last page's ``next``, or the key of its last row.
+
+    Raises :class:`~redrive.errors.InvalidInput` for a limit outside 1..1000 and a cursor that is not one.
+    """
+    steady(tx)
+    statement = delivery_statement(tx, filters, _delivery(tx, after), _limit(limit))
+    rows = tx.rows(*compiled(tx, statement)) if statement is not None else []
+    items = judged(tx, [(row[0], DeliveryView.from_row(row[1:])) for row in rows[:limit]])
+    return Page(items, items[-1].id if len(rows) > limit else None)
+
+
+def glance_deliveries(tx: Tx, filters: DeliveryFilter, after: str | None, limit: int, most: int) -> Page[DeliveryView]:
+    """As :func:`search_deliveries`, but among the next ``most`` deliveries only; ``Page.next`` is where to go on, also
+    where few or none of them match.
+    """
+    steady(tx)
+    statement, low = bounded_statement(tx, filters, _delivery(tx, after), _limit(limit), most)
+    rows = tx.rows(*compiled(tx, statement)) if statement is not None else []
+    items = judged(tx, [(row[0], DeliveryView.from_row(row[1:])) for row in rows[:limit]])
+    if len(rows) > limit or low is None:
+        return Page(items, items[-1].id if len(rows) > limit else None)
+    edge = sa.select(delivery.c.delivery_id).where(delivery.c.seq == low)
+    return Page(items, to_text("dlv", bytes(tx.rows(*compiled(tx, edge))[0][0])))
+
+
+def glance_dead(tx: Tx, filters: DeadFilter, after: str | None, limit: int, most: int) -> Page[DeadLetterView]:
+    """The same of open dead letters."""
+    steady(tx)
+    x, before = dead_letter.c, _letter(tx, after)
+    low = _lowest(tx, before, most)
+    statement = dead_statement(tx, filters, before, _limit(limit))
+    rows = tx.rows(*compiled(tx, statement if low is None else statement.where(x.dead_letter >= low)))
+    letters = judged(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
+    if len(rows) > limit or low is None:
+        return Page(letters, _place(letters[-1].delivery, letters[-1].generation) if len(rows) > limit else None)
+    named = sa.select(delivery.c.delivery_id, x.generation).where(delivery.c.seq == x.seq, x.dead_letter == low)
+    ((raw, number),) = tx.rows(*compiled(tx, named))
+    return Page(letters, _place(to_text("dlv", bytes(raw)), number))
+
+
+def _lowest(tx: Tx, before: int | None, most: int) -> int | None:
+    """The lowest of the next ``most`` dead letters; None where there are no more."""
+    x = dead_letter.c
+    below = [] if before is None else [x.dead_letter < before]
+    last = sa.select(x.dead_letter).where(*below).order_by(x.dead_letter.desc()).offset(most - 1).limit(2)
+    found = tx.rows(*compiled(tx, last))
+    return found[0][0] if len(found) == 2 else None
+
+
+def glance_count(tx: Tx, filters: DeadFilter, most: int) -> Count:
+    """How many dead letters match, counted up to ``most``; those in doubt, among the newest ``most`` of the others."""
+    steady(tx)
+    chosen = replace(filters, ambiguous=None)
+    root = _root(tx, filters)
+    some = sa.select(dead_letter.c.seq).select_from(root).where(*_dead_clauses(tx, chosen))
+    if filters.ambiguous is None:
+        count = tx.rows(*compiled(tx, sa.select(sa.func.count()).select_from(some.limit(most + 1).subquery())))[0][0]
+        return Count(min(count, most), count > most)
+    newest = some.order_by(dead_letter.c.dead_letter.desc()).limit(most + 1).subquery("newest")
+    doubtful = in_doubt(newest.c.seq)
+    matching = sa.func.sum(sa.case((doubtful if filters.ambiguous else ~doubtful, 1), else_=0))
+    count, matches = tx.rows(*compiled(tx, sa.select(sa.func.count(), matching).select_from(newest)))[0]
+    return Count(int(matches or 0), count > most)
+
+
+def search_dead(tx: Tx, filters: DeadFilter, after: str | int | None = None, limit: int = 50) -> Page[DeadLetterView]:
+    """Dead letters that match, newest first. As :func:`search_deliveries`."""
+    found, following = numbered_dead(tx, filters, after, limit)
+    return Page([letter for _, letter in found], following)
+
+
+def numbered_dead(
+    tx: Tx, filters: DeadFilter, after: str | int | None, limit: int
+) -> tuple[list[tuple[int, DeadLetterView]], str | None]:
+    """The same, each after its delivery's seq; and the cursor of the page after."""
+    steady(tx)
+    rows = tx.rows(*compiled(tx, dead_statement(tx, filters, _letter(tx, after), _limit(limit))))
+    seqs = [row[-1] for row in rows[:limit]]
+    letters = judged(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
+    following = _place(letters[-1].delivery, letters[-1].generation) if len(rows) > limit else None
+    return list(zip(seqs, letters, strict=True)), following
+
+
+def count_dead(tx: Tx, filters: DeadFilter, *, applied: bool = False) -> list[DeadCount]:
+    """All dead letters that match, by destination x cause x category, the largest group first; or of these, with
+    ``applied``, those that took effect all the same.
+    """
+    steady(tx)
+    rows = tx.rows(*compiled(tx, count_statement(tx, filters, applied=applied)))
+    counts = [DeadCount(*row) for row in rows]
+    return sorted(counts, key=lambda c: (-c.count, c.destination, c.cause, c.category))
+
+
+def search_audit(tx: Tx, filters: AuditFilter, after: str | None = None, limit: int = 50) -> Page[AuditEntry]:
+    """Audit entries that match, newest first. As :func:`search_deliveries`."""
+    steady(tx)
+    rows = tx.rows(*compiled(tx, audit_statement(tx, filters, _entry(after), _limit(limit))))
+    items = [AuditEntry.from_row(row) for row in rows[:limit]]
+    return Page(items, str(rows[limit - 1][0]) if len(rows) > limit else None)
+
+
+def next_audit(tx: Tx, filters: AuditFilter, after: int, limit: int) -> list[AuditEntry]:
+    """Up to ``limit`` audit entries that match and have a higher number than ``after``, oldest first."""
+    steady(tx)
+    statement = audit_statement(tx, filters, after, limit, oldest_first=True)
+    return [AuditEntry.from_row(row) for row in tx.rows(*compiled(tx, statement))]
+
+
+def _limit(limit: int) -> int:
+    if isinstance(limit, bool) or not isinstance(limit, int) or not 1 <= limit <= MAX_PAGE:
+        raise InvalidInput(f"limit must be 1 to {MAX_PAGE}", param="limit")
+    return limit
+
+
+# --- cursors ------------------------------------------------------------------------------------------
+#
+# A cursor names the last item of a page by what everybody calls it. The keys that pages go by count up over everybody's
+# work: who may see some of it only would learn from them how much there is.
+
+
+def _delivery(tx: Tx, after: str | int | None) -> int | None:
+    """The seq of the delivery that a page begins after."""
+    if after is None or isinstance(after, int):
+        return after
+    try:
+        raw = from_text("dlv", after)
+    except InvalidInput:
+        raise _no_cursor() from None
+    rows = tx.rows(sql("identity_find"), (raw,))
+    if not rows or to_text("dlv", raw) != after:
+        raise _no_cursor()
+    return int(rows[0][0])
+
+
+def _place(delivery_id: str, number: int) -> str:
+    """A dead letter: each generation of a delivery leaves one at most."""
+    return f"{delivery_id}.{number}"
+
+
+def _letter(tx: Tx, after: str | int | None) -> int | None:
+    """The number of the dead letter that a page begins after."""
+    if after is None or isinstance(after, int):
+        return after
+    named, _, number = after.partition(".")
+    x, seq = dead_letter.c, _delivery(tx, named)
+    if not _is_number(number):
+        raise _no_cursor()
+    found = sa.select(x.dead_letter).where(x.seq == seq, x.generation == int(number))
+    rows = tx.rows(*compiled(tx, found))
+    if not rows:
+        raise _no_cursor()
+    return int(rows[0][0])
+
+
+def _entry(after: str | None) -> int | None:
+    """The number of the audit entry that a page begins after: whoever may search the audit sees it anyway."""
+    if after is None:
+        return None
+    if not _is_number(after):
+        raise _no_cursor()
+    return int(after)
+
+
+def _is_number(text: str) -> bool:
+    return text.isascii() and text.isdecimal() and len(text) < 19
+
+
+def _no_cursor() -> InvalidInput:
+    return InvalidInput("not a cursor of this search", param="after", hint="pass what the last page gave as next")
+
+
+# --- dead letters -------------------------------------------------------------------------------------
+
+
+def _dead_clauses(tx: Tx, filters: DeadFilter, *, counted: bool = False) -> list[Clause]:
+    """The one predicate of lists and counts."""
+    c = dead_letter.c
+    clauses = equal(c, filters, ("tenant", "scope", "destination", "handler", "cause", "category", "generation"))
+    if filters.deliveries is not None:
+        wanted = sa.bindparam("seqs", seqs(tx, filters.deliveries), sa.Integer, expanding=True, literal_execute=True)
+        clauses.append(c.seq.in_(wanted))
+    if filters.status is not None:
+        a = attempt.c
+        last = (a.seq == c.seq, a.generation == c.generation, a.ended_at == c.last_at, a.status == filters.status)
+        clauses.append(sa.exists().where(*last))
+    if filters.ambiguous is not None:
+        doubtful = in_doubt(c.seq)
+        clauses.append(doubtful if filters.ambiguous else ~doubtful)
+    if filters.redrive is not None:
+        clauses.append(brought_back(filters.redrive, c.seq, generation.c.generation == c.generation))
+        clauses += _since_start(tx, filters.redrive)
+    if filters.state is not None:
+        # In the text, not a parameter: the indexes are on open ones only.
+        clauses.append(c.state == sa.literal(filters.state.value, literal_execute=True))
+    when, key = (filters.since, filters.until), c.dead_letter
+    keys = keys_between(tx, key, c.died_at, *when)
+    if counted and keys != (None, None) and filters.ambiguous is None:
+        clauses.append(_died_between(tx, when, keys))
+    else:
+        clauses += between(c.died_at, *when)
+    return clauses + between(key, *keys)
+
+
+def _since_start(tx: Tx, redrive_id: str) -> list[Clause]:
+    """Dead letters since a redrive was started: none that is older can be of what it brought back."""
+    x, r = dead_letter.c, redrive.c
+    found = tx.rows(*compiled(tx, sa.select(r.started_at).where(r.redrive_id == redrive_id, r.started_at.is_not(None))))
+    started_at = found[0][0] if found else HIGHEST
+    return between(x.dead_letter, *keys_between(tx, x.dead_letter, x.died_at, started_at, None))
+
+
+def _died_between(tx: Tx, when: tuple[int | None, int | None], keys: tuple[int | None, int | None]) -> Clause:
+    """The clauses on times for a count, which reads an index without any: keys decide, but for a few near the ends."""
+    x, near = dead_letter.c, dead_letter.alias("near").c
+    low, high = keys_between(tx, x.dead_letter, x.died_at, *when, certain=True)
+    inside = sa.and_(sa.true(), *between(x.dead_letter, low, high))
+    edges = [(keys[0], low), (high, keys[1])]
+    looked_up = (
+        sa.select(near.dead_letter).where(*between(near.dead_letter, *edge), *between(near.died_at, *when))
+        for edge in edges
+        if edge[0] != edge[1]
+    )
+    return sa.or_(inside, *map(x.dead_letter.in_, looked_up))
+
+
+def seqs(tx: Tx, deliveries: Sequence[str]) -> list[int]:
+    """Of deliveries by their IDs. Raises :class:`~redrive.errors.NotFound` for one that was never there."""
+    named = {from_text("dlv", text.strip()): text for text in deliveries}
+    wanted, found = list(named), dict[bytes, int]()
+    for first in range(0, len(wanted), MAX_PAGE):
+        some = identity.c.delivery_id.in_(wanted[first : first + MAX_PAGE])
+        rows = tx.rows(*compiled(tx, sa.select(identity.c.delivery_id, identity.c.seq).where(some)))
+        found.update((bytes(raw), seq) for raw, seq in rows)
+    for raw, text in named.items():
+        if raw not in found:
+            raise missing(text)
+    return [found[raw] for raw in named]
+
+
+def _with_event(tx: Tx, filters: DeadFilter) -> tuple[sa.FromClause, Any, Any]:
+    """Dead letters with their deliveries and events; the columns of both."""
+    wanted = of_types(tx, event.c.event_type, filters)
+    if tx.dialect == "sqlite":
+        root = sa.join(dead_letter, delivery, delivery.c.seq == dead_letter.c.seq)
+        on = sa.and_(event.c.event_seq == delivery.c.event_seq, *wanted)
+        return root.join(event, on, isouter=not wanted), delivery.c, event.c
+    d = beside(delivery, "d", delivery.c.seq == dead_letter.c.seq)
+    e = beside(event, "e", event.c.event_seq == d.c.event_seq, *wanted)
+    joined = sa.join(dead_letter, d, sa.true()).join(e, sa.true(), isouter=not wanted)
+    return joined, d.c, e.c
+
+
+def _root(tx: Tx, filters: DeadFilter) -> sa.FromClause:
+    """Dead letters alone, where nothing is asked of their events."""
+    of_any = filters.event_type is None and filters.event_types is None
+    return dead_letter if of_any else _with_event(tx, filters)[0]
+
+
+def dead_statement(tx: Tx, filters: DeadFilter, before: int | None, limit: int) -> Select:
+    """The search for dead letters as one statement."""
+    x = dead_letter.c
+    root, d, e = _with_event(tx, filters)
+    columns = (
+        *(x.dead_letter, d.delivery_id, x.generation, x.state, x.handler, x.tenant, x.scope, x.destination),
+        *(e.event_id, e.event_type, x.cause, x.category, x.attempts, x.first_at, x.last_at, x.ambiguous),
+        *(x.policy_version, x.died_at, d.first_queued_at, d.envelope_version, x.seq),
+    )
+    statement: Select = sa.select(*columns).select_from(root).where(*_dead_clauses(tx, filters))
+    order: list[sa.ColumnElement[Any]] = [x.dead_letter]
+    if filters.deliveries is not None:
+        order = [unindexed(tx, x.dead_letter)]  # the few are sorted; by this key they would be looked for among all
+    elif tx.dialect == "postgres" and filters.tenant is not None and filters.state is DeadLetterState.OPEN:
+        order = [x.tenant, x.dead_letter]
+        statement = statement.where(walk(order, [filters.tenant], None, before))
+        before = None
+    if before is not None:
+        statement = statement.where(order[0] < before)
+    return statement.order_by(*(one.desc() for one in order)).limit(limit + 1)
+
+
+def count_statement(tx: Tx, filters: DeadFilter, *, applied: bool = False) -> Select:
+    """The count as one statement. An open dead letter's group can be read from the index alone."""
+    c = dead_letter.c
+    root = _root(tx, filters)
+    groups = (
+        sa.select(
+            c.destination,
+            c.cause,
+            c.category,
+            sa.func.count().label("count"),
+            sa.func.min(c.dead_letter).label("oldest"),
+            sa.func.max(c.dead_letter).label("newest"),
+        )
+        .select_from(root)
+        .where(*_dead_clauses(tx, filters, counted=True), *([took_effect(c.seq)] if applied else []))
+        .group_by(c.destination, c.cause, c.category)
+        .subquery("groups")
+    )
+    oldest, newest = dead_letter.alias("oldest"), dead_letter.alias("newest")
+    g = groups.c
+    return sa.select(g.destination, g.cause, g.category, g["count"], oldest.c.died_at, newest.c.died_at).select_from(
+        groups.join(oldest, oldest.c.dead_letter == g.oldest).join(newest, newest.c.dead_letter == g.newest)
+    )
+
+
+# --- audit --------------------------------------------------------------------------------------------
+
+
+def audit_statement(
+    tx: Tx, filters: AuditFilter, edge: int | None, limit: int, *, oldest_first: bool = False
+) -> Select:
+    """The search for audit entries as one statement: those below ``edge``, or above it with ``oldest_first``."""
+    a = audit.c
+    clauses = equal(a, filters, ("actor", "source"))
+    if filters.action is not None:
+        clauses.append(sa.or_(a.action == filters.action, a.action.startswith(f"{filters.action}.", autoescape=True)))
+    if filters.target is not None:
+        clauses.append(a.target.in_(_targets(tx, filters.target)))
+    if filters.text is not None:
+        clauses.append(_mentions(filters.text))
+    clauses += between(a.at, filters.since, filters.until)
+    clauses += between(a.audit, *keys_between(tx, a.audit, a.at, filters.since, filters.until))
+    if edge is not None:
+        clauses.append(a.audit > edge if oldest_first else a.audit < edge)
+    columns = (a.audit, a.at, a.actor, a.role, a.source, a.action, a.target, a.reason, a.before, a.after, a.digest)
+    order = a.audit.asc() if oldest_first else a.audit.desc()
+    return sa.select(*columns).where(*clauses).order_by(order).limit(limit if oldest_first else limit + 1)
+
+
+def _targets(tx: Tx, name: str) -> list[str]:
+    """What entries about something of this name have as their target."""
+    called = sa.select(destination.c.destination_id).where(destination.c.name == name)
+    names = [name, *(row[0] for row in tx.rows(*compiled(tx, called)))]
+    kinds = [kind.label for kind in GateKind if kind is not GateKind.ALL]
+    return [*names, *(f"{kind} {one}" for one in names for kind in kinds)]
+
+
+def _mentions(text: str) -> Clause:
+    a, d = audit.c, destination.c
+    named = d.name.icontains(text, autoescape=True)
+    return sa.or_(
+        *(column.icontains(text, autoescape=True) for column in (a.actor, a.target, a.reason)),
+        a.target.in_(sa.select(d.destination_id).where(named)),
+        a.target.in_(sa.select(sa.literal("destination ") + d.destination_id).where(named)),
+    )

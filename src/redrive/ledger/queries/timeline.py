@@ -1,0 +1,437 @@
+"""One delivery's whole history, in order: what was accepted, tried, put off, decided and asked.
+
+Everything is read from entries that are on the ledger anyway (contract 2.8); nothing is kept for display. An
+entry's ``facts`` always name its ``generation``: a redrive adds a chapter and changes none before it.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from redrive.domain.delivery import Disposition
+from redrive.domain.effect import Verdict
+from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.identity import from_text, to_text
+from redrive.domain.outcome import Category
+from redrive.errors import NotFound
+from redrive.ledger.limits import pauses
+from redrive.ledger.limits.admission import OVER_CEILING
+from redrive.ledger.queries.ambiguity import effect_of, judged
+from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry, hold_word, iso, span
+from redrive.ledger.statements import sql
+from redrive.ledger.tables.history import hold_of
+from redrive.ledger.tx import Row, Tx
+
+TOMBSTONE: Final = "only its identity is kept"
+"""What is said of a delivery that retention took."""
+_FLAG_TEXT: Final = {
+    "late": "after its lease had expired",
+    "receiver_duplicate": "receiver reported duplicate",
+    "response_truncated": "response body cut short",
+    "confirmed": "confirmed without sending",
+    "closed_in_handler": "closed in the handler's own transaction",
+    "ruled_out": "no earlier attempt had taken effect",
+    "told_to_wait": "told to wait, which costs no attempt",
+}
+
+
+def find(tx: Tx, text_id: str) -> int:
+    """The seq of the delivery printed as ``dlv_...``.
+
+    Raises :class:`~redrive.errors.NotFound`, and :class:`~redrive.errors.InvalidInput` for text that is no
+    delivery ID at all.
+    """
+    rows = tx.rows(sql("identity_find"), (from_text("dlv", text_id.strip()),))
+    if not rows:
+        raise missing(text_id)
+    return int(rows[0][0])
+
+
+def missing(text_id: str) -> NotFound:
+    """What is raised for a delivery that is not there, or not for whoever asks."""
+    return NotFound(
+        f"no delivery {text_id.strip()} on this ledger",
+        param="id",
+        hint="is it the right ledger and environment? redrive delivery list shows what there is",
+    )
+
+
+def show(tx: Tx, seq: int) -> DeliveryView:
+    """The delivery as it stands. Raises :class:`~redrive.errors.NotFound`."""
+    rows = tx.rows(sql("show"), (seq,))
+    if not rows:
+        raise NotFound("the delivery is no longer on the ledger", param="id", hint=TOMBSTONE)
+    return judged(tx, [(seq, DeliveryView.from_row(rows[0]))])[0]
+
+
+def attempts(tx: Tx, seq: int) -> list[AttemptView]:
+    """Its attempts that have ended, of all generations, oldest first."""
+    named = tx.rows(sql("delivery_named"), (seq,))
+    if not named:
+        show(tx, seq)  # says so
+    return [AttemptView.from_row(named[0][0], row) for row in tx.rows(sql("attempts"), (seq,))]
+
+
+def timeline(tx: Tx, seq: int, *, counted: bool = True) -> list[TimelineEntry]:
+    """Everything that happened to it, in order of time, then of the ledger.
+
+    Without ``counted`` dead letters and pauses have no numbers: these tell how many there were before.
+    Raises :class:`~redrive.errors.NotFound`.
+    """
+    return _Timeline(tx, seq, counted=counted).entries()
+
+
+class _Timeline:
+    def __init__(self, tx: Tx, seq: int, *, counted: bool) -> None:
+        self.tx, self.seq, self.counted = tx, seq, counted
+        self.now = tx.rows(sql("clock_read"))[0][0]
+        self.view = show(tx, seq)
+        self.attempts = attempts(tx, seq)
+        self.first = tx.rows(sql("first_budget"), (seq,))[0]
+        self.generations = tx.rows(sql("generations"), (seq,))
+        self.transitions = tx.rows(sql("transitions"), (seq,))
+        self.dead = tx.rows(sql("dead_letters"), (seq,))
+        self.repeats = tx.rows(sql("repeats"), (seq,))
+        self.totals = next(iter(tx.rows(sql("repeats_of"), (seq,))), (0, 0))
+        self.budgets = {0: self.first[0], **{row[0]: row[3] for row in self.generations}}
+        self._found: list[tuple[tuple[int, int, int], TimelineEntry]] = []
+
+    def add(self, at: int, kind: str, text: str, *, fence: int, rank: int, generation: int, **facts: Any) -> None:
+        """Ledger order is by reservation (fence), then by what can follow what within one (rank)."""
+        known = {"generation": generation, "fence": fence or None, **facts}
+        entry = TimelineEntry(at, kind, text, {key: value for key, value in known.items() if value is not None})
+        self._found.append(((at, fence, rank), entry))
+
+    def entries(self) -> list[TimelineEntry]:
+        self._accepted()
+        self._repeats()
+        for attempt in self.attempts:
+            self._attempt(attempt)
+        self._open()
+        deferred = self._deferral_counts()
+        for row in self.transitions:
+            self._transition(row, deferred)
+        for letter in self.dead:
+            self._dead(letter)
+        for generation in self.generations:
+            self._generation(generation)
+        brought = self.tx.rows(sql("redrive_of"), (self.seq,)) if self.generations else ()
+        for row in {row[1]: row for row in reversed(brought)}.values():  # one that was halted may do it several times
+            self._redrive(row)
+        self._pauses()
+        self._found.sort(key=lambda pair: pair[0])
+        return [entry for _, entry in self._found]
+
+    def _accepted(self) -> None:
+        view, (budget, deadline, first_hold, policy) = self.view, self.first
+        source = f" for event {view.event_type}" if view.event_type else ""
+        due = f", due {iso(view.first_due_at)}" if view.first_due_at > view.first_queued_at else ""
+        hold = hold_word(first_hold)
+        held = f", held ({hold})" if hold else ""
+        self.add(
+            view.first_queued_at,
+            "accepted",
+            f"accepted{source}: up to {_attempts(budget)} until {iso(deadline)}{due}{held}",
+            fence=0,
+            rank=0,
+            generation=0,
+            event_id=view.event_id,
+            event_type=view.event_type,
+            max_attempts=budget,
+            deadline_at=iso(deadline),
+            first_due_at=iso(view.first_due_at),
+            hold=hold,
+            policy_version=str(policy),
+        )
+
+    def _repeats(self) -> None:
+        for number, at, decided, path, producer in self.repeats:
+            text = (
+                "enqueued again with the same payload: the first one stands"
+                if decided == "duplicate"
+                else "enqueued again with another payload: refused as a conflict"
+            )
+            self.add(
+                at,
+                decided,
+                f"{text} ({path}, {producer})",
+                fence=0,
+                rank=number,
+                generation=0,
+                number=number,
+                path=path,
+                producer=producer,
+            )
+        more = sum(self.totals) - len(self.repeats)
+        if more > 0:
+            duplicates = self.totals[0] - sum(row[2] == "duplicate" for row in self.repeats)
+            self.add(
+                self.repeats[-1][1] if self.repeats else self.view.first_queued_at,
+                "repeats",
+                f"and {more:,} more: {duplicates:,} with the same payload, {more - duplicates:,} conflicts",
+                fence=0,
+                rank=1_000_000,
+                generation=0,
+                duplicates=duplicates,
+                conflicts=more - duplicates,
+            )
+
+    def _attempt(self, a: AttemptView) -> None:
+        budget = self.budgets.get(a.generation, self.view.max_attempts)
+        what = f"attempt {a.number} of {budget}"
+        by = f" by {a.worker}" if a.worker else ""
+        common = {"generation": a.generation, "fence": a.fence, "number": a.number}
+        self.add(a.started_at, "reserved", f"{what} reserved{by}", rank=0, attempt=a.id, worker=a.worker, **common)
+        notes = [_FLAG_TEXT.get(flag, flag) for flag in a.flags]
+        said = f" ({', '.join(notes)})" if notes else ""
+        detail = f"{a.category}, {a.status}" if a.status is not None else a.category
+        detail += f" ({a.error})" if a.error is not None else ""
+        self.add(
+            a.ended_at,
+            "attempt",
+            f"{what} ended {a.outcome}: {detail}, after {span(a.duration_us)}{said}",
+            rank=2,
+            attempt=a.id,
+            outcome=a.outcome,
+            category=a.category,
+            status=a.status,
+            duration_us=a.duration_us,
+            worker=a.worker,
+            flags=list(a.flags) or None,
+            excerpt=a.excerpt,
+            error=a.error,
+            **common,
+        )
+        if a.next_at is not None:
+            asked = f", Retry-After {span(a.retry_after_us)}" if a.retry_after_us is not None else ""
+            reason = f"http_{a.status}" if a.status is not None else a.category
+            self.add(
+                a.ended_at,
+                "retry",
+                f"next attempt at {iso(a.next_at)} because {reason}, {what}{asked}",
+                rank=3,
+                next_at=iso(a.next_at),
+                because=reason,
+                retry_after_us=a.retry_after_us,
+                **common,
+            )
+
+    def _open(self) -> None:
+        view = self.view
+        if view.started_at is None or view.lease_expires_at is None:
+            return
+        by = f" by {view.worker}" if view.worker else ""
+        self.add(
+            view.started_at,
+            "leased",
+            f"attempt {view.attempt} of {view.max_attempts} reserved{by}, open; "
+            f"its lease runs until {iso(view.lease_expires_at)}",
+            fence=view.fence,
+            rank=0,
+            generation=view.generation,
+            number=view.attempt,
+            worker=view.worker,
+            lease_expires_at=iso(view.lease_expires_at),
+        )
+
+    def _deferral_counts(self) -> dict[int, int]:
+        """How many reservations each deferral entry stands for, by its number on the ledger.
+
+        A run goes on until an entry with another fence: the next deferral of its series, or the attempt.
+        """
+        marks = [(row[4], row[0]) for row in self.transitions if row[2] in ("deferred", "interrupted")]
+        stops = sorted({fence for fence, _ in marks} | {a.fence for a in self.attempts})
+        open_lease = self.view.disposition == Disposition.LEASED.label
+        stops.append(self.view.fence + (0 if open_lease else 1))
+        return {number: next(s for s in stops if s > fence) - fence for fence, number in marks}
+
+    def _transition(self, row: Row, deferred: dict[int, int]) -> None:
+        number, at, kind, generation, fence, category, actor, reason, amount = row
+        count = deferred.get(number)
+        because = f": {reason}" if reason else ""
+        who = f" by {actor}" if actor else ""
+        if kind == "deferred":
+            text = f"put off at no charge: {category}"
+        elif kind == "interrupted":
+            text = f"returned before it started, at no charge: {category}"
+        elif kind == "expired":
+            text = f"the age budget ran out while it waited: {category}"
+        elif kind == "cancel_requested":
+            text = f"cancel requested{who}{because}; the open attempt decides"
+        elif kind == "cancelled":
+            text = f"cancelled{who}{because}"
+        elif kind == "held":
+            text = f"held{who}{because}"
+        elif kind == "released":
+            text = f"released{who}{because}"
+        elif kind == "confirmed":
+            text = f"closed{who}: it took effect{because}"
+        elif kind == "withdrawn":
+            text = f"dead again as it was, without an attempt{who}{because}"
+        elif kind == "discarded":
+            text = f"closed{who} without another attempt{because}"
+        elif kind == "corrected":
+            text = f"corrected{who}{because}; the new delivery is {category}"
+        elif kind == OVER_CEILING:
+            text = f"accepted over a ceiling{because}"
+        elif kind == "age_extended":
+            text = f"its age stood still for {span(amount)} while it was paused: its deadline is that much later"
+        elif kind.startswith("late_"):
+            text = f"a late report was accepted: {kind[5:]} ({category})"
+        elif kind.startswith("evidence_"):
+            text = f"a late report is kept as evidence: {kind[9:]} ({category})"
+        else:
+            text = f"{kind.replace('_', ' ')}{who}{because}"
+        if count is not None and count > 1:
+            text += f" ({count} times)"
+        self.add(
+            at,
+            kind,
+            text,
+            fence=fence,
+            rank=1 if kind == "cancel_requested" else 10 + number,  # it came while the attempt was open
+            generation=generation,
+            category=category,
+            actor=actor,
+            reason=reason,
+            count=count,
+            hold=hold_word(hold_of(category)) if kind == "held" else None,
+            extended_us=amount,
+        )
+
+    def _pauses(self) -> None:
+        """The pauses that stood over it while it waited; running work is not touched by them."""
+        view = self.view
+        waits = self._waits()
+        registered = has_registered_destinations(view.handler)
+        found = self.tx.rows(sql("why_destination"), (view.destination,)) if registered else []
+        for pause in pauses.over(self.tx, view.handler, view.destination, view.tenant):
+            end = pause.over_at
+            under = [
+                (max(begin, pause.paused_at), until)
+                for begin, until in waits
+                if (until is None or until > pause.paused_at) and (end is None or end > begin)
+            ]
+            if not under:
+                continue
+            gate = {"pause": pause.number if self.counted else None, "gate": pause.kind, "name": pause.name or None}
+            called = f"destination {found[0][1]}" if found and pause.kind == "destination" else pauses.gate_of(pause)
+            what = f"{called} paused by {pause.actor} since {iso(pause.paused_at)}"
+            what += " until somebody resumes it" if pause.until_at is None else f" until {iso(pause.until_at)}"
+            still = "; its age stands still meanwhile" if pause.age == "stop" else ""
+            self._aside(
+                under[0][0],
+                "paused",
+                f"{what}: {pause.reason}{still}",
+                actor=pause.actor,
+                reason=pause.reason,
+                since_at=iso(pause.paused_at),
+                until_at=None if pause.until_at is None else iso(pause.until_at),
+                age=pause.age,
+                **gate,
+            )
+            until = under[-1][1]
+            if end is not None and end <= self.now and (until is None or until >= end):
+                by = f" by {pause.ended_by}" if pause.ended_by not in (None, pauses.ENGINE) else ""
+                why = pause.ended_why or pauses.OVER
+                text = f"{called} resumed{by}: {why}"
+                self._aside(end, "resumed", text, actor=pause.ended_by, reason=why, **gate)
+
+    def _aside(self, at: int, kind: str, text: str, **facts: Any) -> None:
+        """What was not done to it: after whatever else is of that time."""
+        generation = max((row[0] for row in self.generations if row[5] <= at), default=0)
+        known = {"generation": generation, **{name: value for name, value in facts.items() if value is not None}}
+        self._found.append(((at, 1 << 62, len(self._found)), TimelineEntry(at, kind, text, known)))
+
+    def _waits(self) -> list[tuple[int, int | None]]:
+        """When it waited: from, until; None: it still does."""
+        marks = [(self.view.first_queued_at, 0, True)]
+        marks += [(row[5], 2, True) for row in self.generations]
+        for a in self.attempts:
+            marks.append((a.started_at, 1, False))
+            marks.append((a.ended_at, 2, a.next_at is not None))
+        marks += [(letter[6], 3, False) for letter in self.dead]
+        ends = ("cancelled", "withdrawn")
+        marks += [(row[1], 3, False) for row in self.transitions if row[2] in ends or row[2].startswith("late_")]
+        if self.view.started_at is not None:
+            marks.append((self.view.started_at, 3, False))
+        marks.sort()
+        waits: list[tuple[int, int | None]] = []
+        since: int | None = None
+        for at, _, waiting in marks:
+            if waiting and since is None:
+                since = at
+            elif not waiting and since is not None:
+                waits.append((since, at))
+                since = None
+        return waits if since is None else [*waits, (since, None)]
+
+    def _dead(self, row: Row) -> None:
+        number, generation, state, cause, category, count, died_at, _ = row
+        known = effect_of([a for a in self.attempts if a.generation <= generation], ())
+        ambiguous = known.verdict is Verdict.IN_DOUBT
+        unsure = "; an effect may exist all the same" if ambiguous else ""
+        gone = category == Category.GONE and bool(self.tx.rows(sql("destination_gone"), (self.view.destination,))[0][0])
+        disabled = "; 410 Gone disabled its destination" if gone else ""
+        called = f"dead letter {number}" if self.counted else "dead letter"
+        self.add(
+            died_at,
+            "dead_letter",
+            f"{called}: {cause} after {_attempts(count)}, last {category}{disabled}{unsure}",
+            fence=self._last_fence(generation),
+            rank=1 << 61,
+            generation=generation,
+            dead_letter=number if self.counted else None,
+            state=state,
+            cause=cause,
+            category=category,
+            attempts=count,
+            ambiguous=ambiguous,
+            destination_disabled=True if gone else None,
+        )
+
+    def _generation(self, row: Row) -> None:
+        generation, replay_id, parent, budget, deadline, opened_at, policy = row
+        self.add(
+            opened_at,
+            "generation",
+            f"generation {generation} opened: up to {_attempts(budget)} until {iso(deadline)}",
+            fence=self._last_fence(generation - 1),
+            rank=1 << 62,
+            generation=generation,
+            parent=parent,
+            replay_id=to_text("gen", replay_id),
+            max_attempts=budget,
+            deadline_at=iso(deadline),
+            policy_version=str(policy),
+        )
+
+    def _redrive(self, row: Row) -> None:
+        """Who brought it back, who agreed, and who let it out."""
+        generation, redrive, planned_at, author, why, approved_at, approver, agreed, started_at, starter = row
+        for kind, at, actor, reason, said in (
+            ("planned", planned_at, author, why, f"put on redrive {redrive} by {author}: {why}"),
+            ("approved", approved_at, approver, agreed, f"redrive {redrive} approved by {approver}: {agreed}"),
+            ("released", started_at, starter, None, f"redrive {redrive} released by {starter}"),
+        ):
+            if at is not None:
+                self.add(
+                    at,
+                    kind,
+                    said,
+                    fence=self._last_fence(generation - 1),
+                    rank=(1 << 61) + 1,
+                    generation=generation - 1,
+                    redrive=redrive,
+                    actor=actor,
+                    reason=reason,
+                )
+
+    def _last_fence(self, generation: int) -> int:
+        """The last reservation of a generation, so that its end sorts after it."""
+        later = [a.fence - a.deferrals for a in self.attempts if a.generation > generation]
+        return min(later, default=self.view.fence + 1) - 1
+
+
+def _attempts(count: int) -> str:
+    return f"{count} attempt{'' if count == 1 else 's'}"

@@ -1,0 +1,1 @@
+"""Aggregate statistics for status output, metrics and autoscaling."""

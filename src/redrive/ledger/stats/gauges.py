@@ -1,0 +1,147 @@
+"""What metrics show of the ledger as it stands: by indexes on live work, and with a bound on each count."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from redrive.domain import fairness
+from redrive.domain.gates import GateKind
+from redrive.domain.metrics import REPEAT
+from redrive.domain.ports import LIVE_US
+from redrive.domain.release import Progress, State
+from redrive.domain.schedule import LONGEST_WAIT
+from redrive.domain.units import MINUTE
+from redrive.ledger.limits import pauses
+from redrive.ledger.limits.admission import OVER_CEILING
+from redrive.ledger.statements import ledger_now, sql, steady
+from redrive.ledger.stats import fleet
+from redrive.ledger.stats.fleet import DueView
+from redrive.ledger.stats.load import WORKERS
+from redrive.ledger.tables import schedules
+from redrive.ledger.tx import Tx
+
+CAPS: Final = {"sqlite": 1_000_000, "postgres": 100_000}
+"""Live work and dead letters are counted up to here. PostgreSQL estimates how many more there are."""
+STOPPED: Final = 100
+"""Paused, and disabled, destinations that are named."""
+_TENANTS: Final = 1000
+_REDRIVES: Final = 100
+
+
+class Stopped(NamedTuple):
+    """A destination that nothing is sent to, since somebody or something stopped it."""
+
+    tenant: str
+    destination: str
+    why: str
+    """``paused`` or ``disabled``."""
+
+
+class Release(NamedTuple):
+    """A redrive on its way."""
+
+    state: State
+    progress: Progress
+    per_second: float
+
+
+class Gauges(NamedTuple):
+    """The ledger at one moment."""
+
+    now_at: int
+    environment: str
+    schema_version: int
+    due: DueView
+    live: int
+    """Waiting and leased."""
+    held: int
+    dead_letters: int
+    oldest_dead_us: int
+    """How long ago the oldest open dead letter died; 0: there is none."""
+    workers: tuple[int, ...]
+    """The slots of each live one."""
+    stopped: tuple[Stopped, ...]
+    pauses: dict[str, int]
+    """Those in force, by what they stand over: ``all``, ``handler``, ``destination``, ``tenant``, ``credential``."""
+    releases: tuple[Release, ...]
+    jain: float | None
+    """Jain's index of what tenants were given since the minute before this one, by their weights. None: nothing."""
+    scheduled_until: int
+    """All due times of schedules up to then are decided."""
+    decisions: dict[str, int]
+    """What became of enqueues, since the ledger was made."""
+    deaths: int
+    """How many deliveries died since."""
+
+
+def read(tx: Tx, estimate: int) -> Gauges:
+    """Look at the ledger. A few milliseconds where little is live; it never grows with finished work."""
+    now = ledger_now(tx, estimate)
+    due = fleet.due(tx, now)
+    steady(tx, sort=False)
+    cap = CAPS[tx.dialect]
+    environment, _, _, schema, _ = tx.rows(sql("status_ledger"), (0,))[0]
+    letters, oldest = tx.rows(sql("metrics_letters"), (cap, _TENANTS))[0]
+    paused = pauses.in_force(tx, now)
+    kinds = dict.fromkeys((kind.label for kind in GateKind), 0)
+    for pause in paused:
+        kinds[pause.kind] += 1
+    names = [pause.name for pause in paused if pause.kind == GateKind.DESTINATION.label]
+    workers = tuple(slots for _, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS)))
+    return Gauges(
+        now_at=now,
+        environment=environment,
+        schema_version=schema,
+        due=due,
+        live=tx.rows(sql("metrics_live"), (cap,))[0][0],
+        held=tx.rows(sql("metrics_held"), (cap,))[0][0],
+        dead_letters=letters,
+        oldest_dead_us=0 if oldest is None else max(0, now - oldest),
+        workers=workers,
+        stopped=_stopped(tx, names[:STOPPED]),
+        pauses=kinds,
+        releases=tuple(
+            Release(State(state), Progress(*counts), 1e9 / pace_ns)
+            for state, *counts, pace_ns in tx.rows(sql("metrics_releases"), (now, _REDRIVES))
+        ),
+        jain=_jain(tx, now),
+        scheduled_until=_scheduled_until(tx, now, working=bool(workers)),
+        decisions=_decisions(tx),
+        deaths=tx.rows(sql("metrics_deaths"))[0][0],
+    )
+
+
+def _stopped(tx: Tx, paused: list[str]) -> tuple[Stopped, ...]:
+    found = []
+    for name in paused:
+        rows = tx.rows(sql("why_destination"), (name,))
+        tenant, called = rows[0][:2] if rows else ("", name)
+        found.append(Stopped(tenant, called, "paused"))
+    disabled = tx.rows(sql("destinations_disabled"), (STOPPED,))
+    return (*found, *(Stopped(tenant, name, "disabled") for _, tenant, name, _, _ in disabled))
+
+
+def _jain(tx: Tx, now: int) -> float | None:
+    weights: dict[str, int] = dict(tx.rows(sql("metrics_weights"), (int(GateKind.TENANT), _TENANTS)))
+    since = now - now % MINUTE - MINUTE
+    served = tx.rows(sql("figures_tenants"), (since, _TENANTS))
+    return fairness.jain(count / weights.get(tenant, 1) for tenant, count, _, _ in served)
+
+
+def _scheduled_until(tx: Tx, now: int, *, working: bool) -> int:
+    """A schedule that no live worker has, while others live, was taken out of the application."""
+    late = [one for one in schedules.every(tx, now) if one.next_at < now - (LONGEST_WAIT if one.busy else 0)]
+    return min([now, *(one.next_at for one in late if one.live or (not working and _is_missed(tx, one)))])
+
+
+def _is_missed(tx: Tx, one: schedules.Standing) -> bool:
+    """Whether a schedule is to run though no worker lives: nobody paused it or took it out of the application."""
+    return one.paused_at is None and schedules.left_out_until(tx, one) is None
+
+
+def _decisions(tx: Tx) -> dict[str, int]:
+    counts: dict[str, int] = dict(tx.rows(sql("rejections")))
+    decided = {what: counts.pop(REPEAT + what, 0) for what in ("duplicate", "conflict")}
+    counts.pop(OVER_CEILING, None)  # those were accepted
+    created = tx.rows(sql("metrics_created"))[0][0]
+    return {"created": created, **decided, "rejected": sum(counts.values())}

@@ -1,0 +1,358 @@
+"""What is live of a handler, destination or tenant, and the load on a gate against the most that can be served there.
+
+Read from indexes on live work and from what workers report. Everything is bounded: a count with ``more`` is a lower
+bound.
+"""
+
+from __future__ import annotations
+
+import enum
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final
+
+from redrive.domain import fairness
+from redrive.domain.fairness import Bound
+from redrive.domain.gates import Gate, GateKind, Rate
+from redrive.domain.handlers import WEBHOOK
+from redrive.domain.identity import flow_of, share_of
+from redrive.domain.ports import LIVE_US
+from redrive.domain.units import MINUTE
+from redrive.ledger.limits import gates
+from redrive.ledger.limits.gate_names import Names
+from redrive.ledger.limits.gates import GateView
+from redrive.ledger.records import Count, Record
+from redrive.ledger.statements import sql, steady
+from redrive.ledger.tx import Tx
+
+WINDOW_US: Final = 300_000_000
+"""How far back loads are measured."""
+LOOKED: Final = 10_000
+"""Live deliveries, or the newest ones of one tenant or destination, that one look goes through."""
+ARRIVALS: Final = 10_000
+"""Accepted deliveries that one look at a gate counts."""
+_SHORTER_US: Final = (60_000_000, 10_000_000, 1_000_000)
+_APART_US: Final = 10_000_000
+"""How far transactions that run side by side put keys and times out of step."""
+_ENDED: Final = 2_000
+ROUTES: Final = 1_000
+WORKERS: Final = 1_000
+_LIMITED: Final = 50
+"""Limited gates whose load ``status`` measures."""
+
+
+class What(enum.IntEnum):
+    """How live work stands, as the statements ``why_...`` number it."""
+
+    RUNNING = 0
+    LOST = 1
+    DISABLED = 2
+    HELD = 3
+    SOLO = 4
+    DUE = 5
+    LATER = 6
+
+
+@dataclass(frozen=True, slots=True)
+class Some(Record):
+    """Live deliveries that stand alike."""
+
+    count: Count
+    at: int
+    """Since when the first of them runs or is due, or from when it will be."""
+    seq: int
+
+    def plus(self, other: Some) -> Some:
+        """Both."""
+        first = min(self, other, key=lambda some: (some.at, some.seq))
+        count = Count(self.count.count + other.count.count, self.count.more or other.count.more)
+        return Some(count, first.at, first.seq)
+
+
+Live = dict[What, Some]
+
+
+@dataclass(frozen=True, slots=True)
+class Load(Record):
+    """The load on a gate and the most that can be served there, in attempts a second."""
+
+    kind: str
+    name: str
+    whose: str
+    """What people call the gate."""
+    workers: int
+    """Live ones that execute its work."""
+    slots: int
+    """W: how many attempts they make at once."""
+    attempt_us: int | None
+    """S: how long an attempt takes on average. None: none has ended lately."""
+    rate: str | None
+    """R: the tightest rate over the work, and whose it is."""
+    rate_of: str | None
+    concurrency: int | None
+    concurrency_of: str | None
+    permit_at: str | None
+    """The gate of the limit that bounds it, as options of ``redrive limit set``; None: no limit does."""
+    admit_at: str | None
+    """Where a ceiling on what may wait helps, in the same way: at the gate; of everything at its busiest handler.
+    None: it is not needed."""
+    per_second: float | None
+    """min(R, W / S): the ceiling. None: not known."""
+    bound: str
+    """What keeps it from being more: ``rate``, ``concurrency``, ``slots``, ``no_worker`` or ``unknown``."""
+    window_us: int
+    arrivals_per_second: float
+    """Deliveries accepted, over the window."""
+    attempts_each: float
+    """E[k]: attempts that a delivery takes, by those that ended lately."""
+    offered_per_second: float
+    waiting: Count
+    """Due and not running."""
+    drain_us: int | None
+    """Until what waits is done at this load. None: never, or, where ``per_second`` is None, not known."""
+    over: bool
+    """The load stays above the ceiling: over the window, and in its last minute too."""
+
+
+def closed(view: GateView, now: int) -> bool:
+    """Whether nothing may start at a gate now."""
+    tried = view.breaker_until_at is not None and view.breaker_until_at > now
+    return view.paused or view.blocked_until_at is not None or tried or view.tokens == 0 or view.full
+
+
+# --- what is live ------------------------------------------------------------------------------------
+
+
+def live(
+    tx: Tx, now: int, *, handler: str | None = None, destination: str | None = None, tenant: str | None = None
+) -> Live:
+    """What of a handler, destination or tenant is live, by how it stands; None is any.
+
+    Of a tenant it is exact while that has no more than :data:`LOOKED` live, whatever others have; else while no more
+    are live in all. Beyond, the newest of a destination are looked at, and what is due there of a tenant is counted
+    where it stands in line.
+    """
+    if tenant is not None and destination is None:
+        return together(live_by_destination(tx, now, tenant, handler).values())
+    steady(tx)
+    whole = tx.rows(sql("count_live"), (LOOKED + 1,))[0][0] <= LOOKED
+    if not whole and destination is not None:
+        rows = tx.rows(sql("why_newest_destination"), (destination, now, LOOKED))
+    else:
+        rows = tx.rows(sql("why_live"), (handler, destination, tenant, now, LOOKED))
+    found = {What(what): Some(Count(count, not whole), at, seq) for what, count, at, seq in rows}
+    if not whole and tenant is not None and destination is not None:
+        line = _in_line(tx, now, tenant, destination)
+        if line is not None and line.count.count > found.get(What.DUE, line).count.count - 1:
+            found[What.DUE] = line
+    return found
+
+
+def routes(tx: Tx) -> list[int]:
+    """Those that have something waiting, in line or out of it."""
+    return sorted({row[0] for name in ("routes_waiting", "routes_aside") for row in tx.rows(sql(name), (ROUTES,))})
+
+
+def live_by_destination(tx: Tx, now: int, tenant: str, handler: str | None = None) -> dict[str, Live]:
+    """What is live of a tenant, by where it goes. How much others have bears on none of it, but that on PostgreSQL long
+    leases may be missed where ages of more than :data:`LOOKED` end before them.
+    """
+    steady(tx)
+    found: dict[str, Live] = {}
+    rows = tx.rows(sql("why_live_tenant"), (share_of(tenant), handler, now, LOOKED + 1, json.dumps(routes(tx))))
+    for destination, what, count, at, seq, looked in rows:
+        found.setdefault(destination, {})[What(what)] = Some(Count(count, looked > LOOKED), at, seq)
+    return found
+
+
+def together(parts: Iterable[Live]) -> Live:
+    """All of it."""
+    found: Live = {}
+    for part in parts:
+        for what, some in part.items():
+            found[what] = found[what].plus(some) if what in found else some
+    return found
+
+
+def _in_line(tx: Tx, now: int, tenant: str, destination: str) -> Some | None:
+    """What is due of a tenant's flows to one destination, counted in line."""
+    share, total, first = share_of(tenant), 0, (0, 0)
+    for (route,) in tx.rows(sql("routes_waiting"), (ROUTES,)):
+        handler, version = tx.rows(sql("route_name"), (route,))[0]
+        flow = flow_of(handler, version, destination, tenant)
+        for lane in range(3):
+            count, at, seq = tx.rows(sql("why_line"), (route, lane, share, flow, now, LOOKED + 1))[0]
+            if count:
+                first = (at, seq) if not total else min(first, (at, seq))
+            total += count
+    return Some(Count(total, True), *first) if total else None
+
+
+# --- load and ceiling --------------------------------------------------------------------------------
+
+
+class Meter:
+    """Measures loads in one transaction; what several have in common is read once."""
+
+    def __init__(self, tx: Tx, now: int, window_us: int = WINDOW_US) -> None:
+        self.tx, self.now, self.window_us = tx, now, window_us
+        self.gates: Mapping[Gate, GateView] = {view.gate: view for view in gates.every(tx, now)}
+        steady(tx)
+        self.fleet = [
+            ({handler for handler, _ in json.loads(routes)}, slots)
+            for routes, slots in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))
+        ]
+        since = now - window_us
+        *_, attempts, busy = tx.rows(sql("figures_work"), (since - since % MINUTE,))[0]
+        self.attempt_us = busy / attempts if attempts else None
+        self.attempts_each = fairness.expected_attempts(*tx.rows(sql("figures_ended"), (now, _ENDED))[0])
+        self.names = Names(tx)
+        self._lows: dict[int, int] = {}
+
+    def _low(self, since: int) -> int:
+        """A seq before which next to nothing was accepted since: keys and ledger time grow together."""
+        if since not in self._lows:
+            low, top = self.tx.rows(sql("figures_span"))[0]
+            self._lows[since] = 0 if low is None else self._first_at(since - _APART_US, low, top + 1)
+        return self._lows[since]
+
+    def _first_at(self, instant: int, lower: int, upper: int) -> int:
+        """The lowest seq from ``lower`` to ``upper`` that was accepted at ``instant`` or later."""
+        while lower < upper:
+            middle = (lower + upper) // 2
+            seq, at = self.tx.rows(sql("figures_from"), (middle,))[0]
+            if at >= instant:
+                upper = middle
+            else:
+                lower = seq + 1
+        return lower
+
+    def arrivals(self, gate: Gate, window_us: int) -> float:
+        """How many deliveries a second were accepted that pass a gate, over the window.
+
+        Of more than :data:`ARRIVALS`, over as much of its end as has fewer.
+        """
+        spans = [window_us, *(shorter for shorter in _SHORTER_US if shorter < window_us)]
+        for lasted in spans:
+            matched, looked = self._accepted(gate, self.now - lasted)
+            if looked < ARRIVALS:
+                return fairness.per_second(matched, lasted) if lasted == window_us else matched * 1e6 / lasted
+        return matched * 1e6 / lasted
+
+    def _accepted(self, gate: Gate, since: int) -> tuple[int, int]:
+        """Of the newest deliveries, those that pass a gate, and how many were looked at for that."""
+        low = self._low(since)
+        if gate.kind is GateKind.DESTINATION:
+            found = self.tx.rows(sql("figures_arrivals_destination"), (low, since, gate.name, ARRIVALS))
+        elif gate.kind is GateKind.TENANT:
+            found = self.tx.rows(sql("figures_arrivals_tenant"), (low, since, gate.name, ARRIVALS))
+        else:
+            name = gate.name if gate.kind is GateKind.HANDLER else None
+            found = self.tx.rows(sql("figures_arrivals"), (low, since, name, ARRIVALS))
+        return found[0][0], found[0][-1]
+
+    def load(self, gate: Gate, waiting: Count | None = None) -> Load:
+        """The load on a gate against its ceiling. ``waiting`` is looked up where it is not given."""
+        over, handler = self.over(gate)
+        serving = [slots for handlers, slots in self.fleet if handler is None or handler in handlers]
+        slots, attempt_us = sum(serving), self.attempt_us
+        if serving and not slots:  # of releases that do not say
+            slots, attempt_us = len(serving), None
+        rate_at, rate = _tightest_rate([self.gates[one] for one in over if one in self.gates])
+        held = [self.gates[one] for one in over if one in self.gates and self.gates[one].concurrency is not None]
+        place_of = min(held, key=lambda view: view.concurrency or 0, default=None)
+        most = None if place_of is None else place_of.concurrency
+        ceiling = fairness.capacity(slots, attempt_us, None if rate is None else rate.per_second, most)
+        arrivals = self.arrivals(gate, self.window_us)
+        lately = self.arrivals(gate, MINUTE) * self.attempts_each
+        offered = arrivals * self.attempts_each
+        if waiting is None:
+            waiting = self.waiting(gate)
+        over_it = fairness.overloaded(ceiling, offered, lately, waiting.count)
+        bounds = {Bound.RATE: rate_at, Bound.CONCURRENCY: None if place_of is None else place_of.gate}.get(
+            ceiling.bound
+        )
+        return Load(
+            kind=gate.kind.label,
+            name=gate.name,
+            whose=self.names.gate(gate),
+            workers=len(serving),
+            slots=sum(serving),
+            attempt_us=None if self.attempt_us is None else round(self.attempt_us),
+            rate=None if rate is None else str(rate),
+            rate_of=None if rate_at is None else self.names.gate(rate_at),
+            concurrency=most,
+            concurrency_of=None if place_of is None else self.names.gate(place_of.gate),
+            permit_at=None if bounds is None else self.names.options(bounds),
+            admit_at=self.names.options(gate if gate.kind is not GateKind.ALL else self._busiest) if over_it else None,
+            per_second=ceiling.per_second,
+            bound=ceiling.bound.value,
+            window_us=self.window_us,
+            arrivals_per_second=round(arrivals, 4),
+            attempts_each=round(self.attempts_each, 3),
+            offered_per_second=round(offered, 4),
+            waiting=waiting,
+            drain_us=fairness.drain_us(waiting.count, self.attempts_each, ceiling.per_second, offered),
+            over=over_it,
+        )
+
+    @cached_property
+    def _busiest(self) -> Gate:
+        """The handler that most of what is due is for."""
+        most, found = -1, Gate(GateKind.HANDLER, WEBHOOK)
+        for (route,) in self.tx.rows(sql("routes_waiting"), (ROUTES,)):
+            due = sum(self.tx.rows(sql("route_due"), (route, rank, self.now, LOOKED))[0][0] for rank in range(4))
+            if due > most:
+                most, found = due, Gate(GateKind.HANDLER, self.tx.rows(sql("route_name"), (route,))[0][0])
+        return found
+
+    def over(self, gate: Gate) -> tuple[Sequence[Gate], str | None]:
+        """The gates that all work of this one passes, and the handler of that work where it is known."""
+        everything = Gate(GateKind.ALL)
+        if gate.kind is GateKind.HANDLER:
+            return (everything, gate), gate.name
+        if gate.kind is GateKind.DESTINATION:
+            rows = self.tx.rows(sql("why_destination"), (gate.name,))
+            if rows:
+                return gates.names(self.tx, WEBHOOK, gate.name, rows[0][0]), WEBHOOK
+        return ((everything,) if gate == everything else (everything, gate)), None
+
+    def waiting(self, *gates: Gate) -> Count:
+        """How much is due that passes all of these gates, of different kinds."""
+        found = live(
+            self.tx, self.now, **{gate.kind.label: gate.name for gate in gates if gate.kind is not GateKind.ALL}
+        )
+        parts = [found[what].count for what in (What.DUE, What.SOLO) if what in found]
+        return Count(sum(part.count for part in parts), any(part.more for part in parts))
+
+
+def _tightest_rate(over: Sequence[GateView]) -> tuple[Gate | None, Rate | None]:
+    rates = [(Rate.parse(view.rate), view.gate) for view in over if view.rate is not None]
+    rate, whose = min(rates, key=lambda pair: pair[0].per_second, default=(None, None))
+    return whose, rate
+
+
+def overloads(tx: Tx, now: int, due: Count) -> tuple[Load, ...]:
+    """The gates whose load stays above their ceiling; ``due`` is what is due in all."""
+    if not due.count:
+        return ()
+    meter = Meter(tx, now)
+    everything = meter.load(Gate(GateKind.ALL), due)
+    return (*((everything,) if everything.over else ()), *limited_overloads(meter))
+
+
+def limited_overloads(meter: Meter) -> list[Load]:
+    """Those of gates with a limit."""
+    found = []
+    limited = [
+        view.gate
+        for view in meter.gates.values()
+        if (view.rate is not None or view.concurrency is not None)
+        and view.gate.kind in (GateKind.HANDLER, GateKind.DESTINATION, GateKind.TENANT)
+    ]
+    for gate in limited[:_LIMITED]:
+        if meter.load(gate, Count(1)).over and (load := meter.load(gate)).over:
+            found.append(load)
+    return found

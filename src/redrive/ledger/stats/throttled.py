@@ -1,0 +1,110 @@
+"""Of what is due, what may start and what closed gates keep back.
+
+All deliveries of a flow have the same gates over them: so flows are judged, and then counted, by the index that claims
+walk. Where nothing is closed nothing is looked at.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from redrive.domain.gates import FOREVER, Breaker, Gate, GateKind
+from redrive.ledger.limits import gates
+from redrive.ledger.limits.gates import GateView
+from redrive.ledger.records import Count
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+
+FLOWS: Final = 10_000
+"""Flows, and deliveries out of line, that one look judges. What there is beyond counts as due: a worker finds out."""
+SOON_US: Final = 1_000_000
+"""What opens sooner keeps nothing back: a worker, and a burst too, waits for it."""
+
+
+@dataclass(frozen=True, slots=True)
+class DueWork:
+    """What is due, in two."""
+
+    free: Count
+    """What may start now, as far as gates go."""
+    free_since: int | None
+    """Since when the oldest of those counted is due."""
+    gated: Count
+    opens_at: int | None
+    """When the first of what is kept back may go on; None: nobody knows, somebody has to resume it."""
+
+
+def closed_gates(tx: Tx, now: int) -> dict[Gate, int]:
+    """The gates through which nothing passes soon, and until when. A concurrency is none: places come free."""
+    found = {view.gate: _until(view) for view in gates.every(tx, now)}
+    return {gate: until for gate, until in found.items() if until > now + SOON_US}
+
+
+def _until(view: GateView) -> int:
+    paused = (view.paused_until_at or FOREVER) if view.paused else 0
+    tried = (view.breaker_until_at or 0) if view.breaker != Breaker.CLOSED.label else 0
+    return max(paused, tried, view.blocked_until_at or 0, view.next_token_at or 0)
+
+
+def due_work(
+    tx: Tx, now: int, closed: Mapping[Gate, int], cap: int, mine: Callable[[int], bool] = lambda route: True
+) -> DueWork:
+    """What is due of the routes that are ``mine``, each part counted up to ``cap``.
+
+    ``closed`` is from :func:`closed_gates`.
+    """
+    flows = tx.rows(sql("due_flows"), (now, FLOWS + 1))
+    aside = tx.rows(sql("due_aside"), (now, FLOWS + 1))
+    cut = len(flows) > FLOWS or sum(many for _, many, *_ in aside) > FLOWS
+    free, gated, opens = _Part(), _Part(), FOREVER
+    for route, lane, share, flow, due, *names in flows:
+        if due and mine(route):
+            until = _closed_until(closed, *names)
+            (gated if until else free).flows.append((route, lane, share, flow))
+            opens = min(opens, until or FOREVER)
+    for route, many, since, *names in aside:
+        if mine(route):
+            until = _closed_until(closed, *names)
+            (gated if until else free).add(many, since)
+            opens = min(opens, until or FOREVER)
+    for part in (free, gated):
+        if part.flows:
+            part.add(*tx.rows(sql("due_in_line"), (json.dumps(part.flows), now, cap + 1))[0])
+    everything = Gate(GateKind.ALL) in closed
+    return DueWork(
+        free=free.counted(cap, cut and not everything),
+        free_since=free.since,
+        gated=gated.counted(cap, cut and everything),
+        opens_at=None if opens == FOREVER else opens,
+    )
+
+
+@dataclass(slots=True)
+class _Part:
+    flows: list[tuple[int, int, int, int]] = field(default_factory=list)
+    count: int = 0
+    since: int | None = None
+
+    def add(self, many: int, since: int | None) -> None:
+        self.count += many
+        if since is not None:
+            self.since = since if self.since is None else min(since, self.since)
+
+    def counted(self, cap: int, more: bool) -> Count:
+        return Count(min(max(self.count, int(more)), cap), more or self.count > cap)
+
+
+def _closed_until(
+    closed: Mapping[Gate, int], handler: str, destination: str, tenant: str, credential: str | None
+) -> int:
+    """When the last of the gates over such work opens; 0: none is closed."""
+    return max(
+        closed.get(Gate(GateKind.ALL), 0),
+        closed.get(Gate(GateKind.HANDLER, handler), 0),
+        closed.get(Gate(GateKind.DESTINATION, destination), 0),
+        closed.get(Gate(GateKind.TENANT, tenant), 0),
+        closed.get(Gate(GateKind.CREDENTIAL, credential or ""), 0),
+    )

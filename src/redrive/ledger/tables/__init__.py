@@ -1,0 +1,1 @@
+"""Row access, with one module for each table or group of tables."""

@@ -1,0 +1,109 @@
+"""Counters that only grow, of what workers did: for metrics. Each function is a part of one transaction.
+
+They are kept by handler and destination, for the first :data:`PLACES` pairs that come; what comes later is counted as
+``other``, so that a ledger with a million destinations has no more counters than one with a hundred. A pair that had no
+attempt for :data:`KEPT_US` gives its place to another.
+"""
+
+from __future__ import annotations
+
+import json
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from typing import Final, NamedTuple
+
+from redrive.domain.metrics import ATTEMPT_S, COMPLETION_S, SUM, Counted, bucket_names, microseconds
+from redrive.domain.outcome import Category
+from redrive.domain.units import DAY
+from redrive.domain.worker_report import WorkerReport
+from redrive.ledger.statements import sql
+from redrive.ledger.tables.policies import policy_of
+from redrive.ledger.tx import Tx
+
+PLACES: Final = 100
+OTHER: Final = "other"
+KEPT_US: Final = 8 * DAY
+"""What is done once a week keeps its place."""
+SHARDS: Final = 8
+"""Workers that report at the same time mostly add to rows of their own."""
+_MARK: Final = Counted.RECEIVER_DUPLICATES
+_ATTEMPT_BUCKETS: Final = bucket_names(ATTEMPT_S)
+_COMPLETION_BUCKETS: Final = bucket_names(COMPLETION_S)
+_COMPLETION_US: Final = microseconds(COMPLETION_S)
+_Key = tuple[str, str, str, str]
+"""What is counted, of which handler and destination, and the outcome or bucket."""
+
+
+class Total(NamedTuple):
+    """One counter as it stands: ``work_counters``, in its order."""
+
+    counted: str
+    handler: str
+    tenant: str
+    """Whose destination it is, where that is registered."""
+    destination: str
+    """As people call it."""
+    detail: str
+    total: int
+
+
+def add(tx: Tx, now: int, worker: int, report: WorkerReport) -> None:
+    """Add what a worker reports."""
+    if not report.ends:
+        return
+    places = _places(tx, {(end.handler, end.destination) for end in report.ends})
+    sums: Counter[_Key] = Counter()
+    for end in report.ends:
+        handler, destination, is_new = places[end.handler, end.destination]
+        sums[Counted.ATTEMPTS, handler, destination, f"{end.outcome} {end.category}"] += end.attempts
+        if is_new or end.duplicates:
+            # The mark of a place: each has this counter, from 0 on.
+            sums[Counted.RECEIVER_DUPLICATES, handler, destination, ""] += end.duplicates
+        sums[Counted.DURATION, handler, destination, SUM] += end.duration_us
+        if end.category == Category.WORKER_LOST:
+            sums[Counted.LEASES_EXPIRED, "", "", ""] += end.attempts
+        for name, count in zip(_ATTEMPT_BUCKETS, end.by_duration, strict=False):
+            if count:
+                sums[Counted.DURATION, handler, destination, name] += count
+    handlers = {handler: placed[0] for (handler, _), placed in places.items()}
+    for handler, version, left in report.succeeded:
+        age, total = policy_of(tx, version).max_age, 0
+        buckets = [0] * len(_COMPLETION_BUCKETS)
+        for left_us in left:  # one for each success: nothing that can be done once belongs here
+            took = age - left_us if left_us < age else 0
+            buckets[bisect_left(_COMPLETION_US, took)] += 1
+            total += took
+        for name, count in (*zip(_COMPLETION_BUCKETS, buckets, strict=True), (SUM, total)):
+            sums[Counted.COMPLETION, handlers[handler], "", name] += count
+    # In one order, so that no two reports wait for each other.
+    rows = [(*key, count) for key, count in sorted(sums.items()) if count or key[0] == _MARK]
+    tx.post(sql("work_counter_add"), (json.dumps(rows), worker % SHARDS, now))
+
+
+def _places(tx: Tx, pairs: Iterable[tuple[str, str]]) -> Mapping[tuple[str, str], tuple[str, str, bool]]:
+    """Where to count each (handler, destination), and whether that place is new."""
+    known = {(handler, destination) for handler, destination in tx.rows(sql("work_counter_places"))}
+    taken = {place for place in known if place[1] != OTHER}
+    handlers = {handler for handler, _ in known}
+    found = {}
+    for pair in sorted(pairs):
+        place = pair
+        if pair not in known and len(taken) >= PLACES:
+            place = (pair[0] if pair[0] in handlers else OTHER, OTHER)
+        found[pair] = (*place, place not in known)
+        known.add(place)
+        taken.add(place)
+        handlers.add(place[0])
+    return found
+
+
+def tidy(tx: Tx, now: int) -> None:
+    """Give up the places of what was not attempted for long."""
+    for idle in tx.rows(sql("work_counter_idle"), (now - KEPT_US,)):
+        tx.run(sql("work_counter_drop"), idle)
+
+
+def totals(tx: Tx) -> list[Total]:
+    """Every counter."""
+    return [Total(*row) for row in tx.rows(sql("work_counters"))]

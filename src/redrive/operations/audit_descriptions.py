@@ -1,0 +1,140 @@
+"""What an audit entry says, in words: what somebody did, and what it was before and after."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Final, Self
+
+from redrive.ledger.records import Record, span
+from redrive.ledger.tables.audit import AuditEntry
+
+REFUSED: Final = "access.refused"
+"""The action of an entry about what somebody was not allowed; its target is what that was."""
+_DID: Final = {
+    REFUSED: "was refused: {}",
+    "destination.add": "added {}",
+    "destination.change": "changed {}",
+    "destination.enable": "enabled {}",
+    "destination.disable": "disabled {}",
+    "delivery.cancel_requested": "asked to cancel {}",
+    "gate.paused": "paused {}",
+    "gate.resumed": "resumed {}",
+    "gate.unblocked": "unblocked {}",
+    "limit.set": "limited {}",
+    "limit.cleared": "cleared the limits of {}",
+    "event_type.schema": "changed the schema of {}",
+    "retention.purged": "took what was past its time",
+    "recovery.rules": "changed which plans a second person has to approve",
+    "clock.repaired": "set the ledger's clock back",
+}
+"""Of other actions the last part is the verb, as in ``delivery.held``; ``redrive.start`` is as the command is typed."""
+_TIMES: Final = frozenset({"max_age", "base", "cap", "floor", "retry_after_cap", "duration_us"})
+"""Facts that are microseconds."""
+_LONGEST: Final = 300
+_INSTANT: Final = re.compile(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d)\.\d{6}Z")
+
+
+@dataclass(frozen=True, slots=True)
+class Change(Record):
+    """An audit entry as people read it."""
+
+    entry: AuditEntry
+    did: str
+    """``paused destination accounting``."""
+    change: str
+    """``max_attempts 5 → 8``; empty where the entry tells no more."""
+
+    @classmethod
+    def of(cls, entry: AuditEntry, names: Mapping[str, str]) -> Self:
+        """``names`` are destination IDs to names."""
+        before, after = read(entry.before), read(entry.after)
+        change = _INSTANT.sub(r"\1 \2Z", _changed(entry.action, before, after))
+        return cls(entry, _did(entry, names, before, after), _shortened(change))
+
+    def as_dict(self) -> dict[str, Any]:
+        """The entry as JSON takes it, with ``before`` and ``after`` as what they hold, and the words."""
+        values = {"before": read(self.entry.before), "after": read(self.entry.after)}
+        return {**self.entry.as_dict(), **values, "did": self.did, "change": self.change}
+
+
+def read(text: str | None) -> Any:
+    """What ``before`` or ``after`` holds: a JSON value, or a word."""
+    try:
+        return None if text is None else json.loads(text)
+    except ValueError:
+        return text
+
+
+def _did(entry: AuditEntry, names: Mapping[str, str], before: Any, after: Any) -> str:
+    noun, _, verb = entry.action.rpartition(".")
+    target = entry.target
+    if target.startswith(("dst_", "destination ")):
+        name = target.removeprefix("destination ")
+        target = f"destination {names.get(name, name)}"
+    if entry.action == "destination.change" and isinstance(after, dict) and _differing(before, after) == ["secrets"]:
+        return f"rotated the secret of {target}"
+    if entry.action in _DID:
+        return _DID[entry.action].format(target)
+    if noun == "redrive":
+        return f"redrive {verb} {target}"
+    noun = noun.replace("_", " ")
+    return f"{verb.replace('_', ' ')} {target if target.startswith(noun) else f'{noun} {target}'}"
+
+
+def _changed(action: str, before: Any, after: Any) -> str:
+    if action == "gate.paused" and isinstance(after, dict):
+        until = f"until {after.get('until') or 'somebody resumes'}"
+        return until + (", ages stand still" if after.get("age") == "stop" else "")
+    if action == "gate.resumed" and isinstance(before, dict):
+        until = f" until {before['until']}" if before.get("until") else ""
+        return f"was paused by {before.get('placed_by')}{until}"
+    if action == "destination.tested" and isinstance(after, dict):
+        status, why = after.get("status"), after.get("error") or after.get("category")
+        took = f" after {span(after['duration_us'])}" if "duration_us" in after else ""
+        return f"{'succeeded' if after.get('ok') else 'failed'}: {f'status {status}' if status else why}{took}"
+    if isinstance(before, dict) and isinstance(after, dict):
+        was, now = dict(_flat(before)), dict(_flat(after))
+        differing = _differing(was, now)
+        return ", ".join(f"{name} {_told(name, was.get(name))} → {_told(name, now.get(name))}" for name in differing)
+    if before is None:
+        return "" if after is None else _facts(after)
+    return f"was {_facts(before)}" if after is None else f"{_facts(before)} → {_facts(after)}"
+
+
+def _differing(before: Any, after: dict[str, Any]) -> list[str]:
+    was = before if isinstance(before, dict) else {}
+    return [name for name in {**was, **after} if was.get(name) != after.get(name)]
+
+
+def _flat(facts: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
+    """With what is nested one level deeper beside the rest."""
+    for name, value in facts.items():
+        yield from value.items() if isinstance(value, dict) else [(name, value)]
+
+
+def _facts(value: Any) -> str:
+    if not isinstance(value, dict):
+        return _told("", value)
+    said = ((name, one) for name, one in _flat(value) if one is False or one not in (None, [], "", 0))
+    return ", ".join(f"{name.removesuffix('_us')} {_told(name, one)}" for name, one in said)
+
+
+def _told(name: str, value: Any) -> str:
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    if value is None or value == []:
+        return "none"
+    if isinstance(value, int):
+        return span(value) if name in _TIMES else f"{value:,}"
+    if name == "digest":
+        return str(value)[:12]
+    if isinstance(value, list):
+        return ", ".join(_told(name, one) for one in value)
+    return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+
+
+def _shortened(text: str) -> str:
+    return text if len(text) <= _LONGEST else text[: _LONGEST - 3] + "..."

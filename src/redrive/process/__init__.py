@@ -1,0 +1,1 @@
+"""Process-level utilities: fork safety, daemon threads and failpoints."""

@@ -1,0 +1,69 @@
+"""What callers get back when they enqueue or publish, and the errors that say why nothing was accepted."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from redrive.domain import identity
+from redrive.domain.delivery import Decided, Enqueued, NewDelivery, NewEvent, Published
+from redrive.errors import Conflict
+from redrive.ledger.limits.admission import too_much
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """What became of an enqueue. ``created`` is False when the same work was already there."""
+
+    delivery_id: str
+    created: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Publication:
+    """What became of a publish: the event, and the deliveries frozen at its first publish."""
+
+    event_id: str
+    created: bool
+    deliveries: tuple[str, ...]
+
+
+def jobs_of(items: Sequence[NewDelivery], results: Sequence[Enqueued]) -> list[Job]:
+    """What the ledger answered, for the caller. Raises the :class:`Conflict` or :class:`TooMuchWaiting` in it."""
+    conflicts = [item for item, result in zip(items, results, strict=True) if result.decided is Decided.CONFLICT]
+    if conflicts:
+        first = conflicts[0]
+        raise Conflict(
+            f"{len(conflicts)} of {len(items)} keys were enqueued before with another payload, for example "
+            f"{first.key_text!r} for handler {first.handler!r}",
+            param="key",
+            hint="nothing was enqueued; corrected work is new work: give it a new key",
+        )
+    _check_room(results, "enqueued")
+    return [Job(identity.to_text("dlv", result.delivery_id), result.decided is Decided.CREATED) for result in results]
+
+
+def publications_of(events: Sequence[NewEvent], results: Sequence[Published]) -> list[Publication]:
+    """As :func:`jobs_of`, for events."""
+    for result, event in zip(results, events, strict=True):
+        if result.decided is Decided.CONFLICT:
+            raise Conflict(
+                f"event {event.event_key!r} was published before with another type or payload",
+                param="event_id",
+                hint="nothing was published; a corrected payload is a new event: give it a new event ID",
+            )
+    _check_room(results, "published")
+    return [
+        Publication(
+            identity.to_text("evt", result.event_id),
+            result.decided is Decided.CREATED,
+            tuple(identity.to_text("dlv", delivery.delivery_id) for delivery in result.deliveries),
+        )
+        for result in results
+    ]
+
+
+def _check_room(results: Sequence[Enqueued | Published], done: str) -> None:
+    refusal = next((result.refusal for result in results if result.refusal is not None), None)
+    if refusal is not None:
+        raise too_much(refusal, done)

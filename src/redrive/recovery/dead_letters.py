@@ -1,0 +1,170 @@
+"""Closing dead letters that are not to come back as they are: discarded, known to be done, or corrected."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+from redrive.domain.actor import Role, permit, permit_work
+from redrive.domain.delivery import DeadLetterState, Decided, Enqueued
+from redrive.domain.effect import Verdict
+from redrive.domain.identity import to_text
+from redrive.domain.policy import Policy
+from redrive.domain.values import check_label, check_reason
+from redrive.errors import Conflict, NotFound
+from redrive.ledger.base import Accept, Ledger, Publish
+from redrive.ledger.queries import timeline
+from redrive.ledger.queries.ambiguity import CONFIRMED
+from redrive.ledger.records import DeliveryView
+from redrive.ledger.statements import sql
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.policies import policy_of
+from redrive.ledger.tables.redrives import lock_letters
+from redrive.ledger.tx import Tx
+from redrive.recovery.preview import Selection, check_names, check_tenant, chosen, digest_of, not_dead
+
+DISCARDED: Final = "discarded"
+CORRECTED: Final = "corrected"
+_AT_ONCE: Final = 500
+"""How many dead letters one transaction closes."""
+WorkOf = Callable[[DeliveryView, Any, Policy], Accept | Publish]
+"""Makes the order that does a delivery's work with another payload, for its destination alone."""
+
+
+@dataclass(frozen=True, slots=True)
+class Seen:
+    """Dead letters that somebody has looked at."""
+
+    count: int
+    digest: str
+    """Tells them from others."""
+    numbers: tuple[int, ...] = ()
+    """Each one's, the newest first; a server keeps them to itself."""
+
+
+class Letters:
+    """Methods block; from a coroutine use ``to_thread``."""
+
+    def __init__(self, ledger: Ledger, work_of: WorkOf) -> None:
+        self._ledger = ledger
+        self._work_of = work_of
+
+    def look(self, selection: Selection, *, actor: str = "library") -> Seen:
+        """The dead letters that a selection names now."""
+        return self._ledger.read_sync(lambda tx: _look(tx, selection, actor))
+
+    def discard(
+        self,
+        selection: Selection,
+        *,
+        reason: str,
+        actor: str = "library",
+        applied: bool = False,
+        seen: Seen | None = None,
+    ) -> int:
+        """Close dead letters for good, and say how many: nothing brings their deliveries back.
+
+        ``seen`` is what :meth:`look` has shown: none that has died since is closed. ``applied``: whoever receives them
+        has confirmed that the effect is there. What was closed when this is interrupted stays closed; the same call
+        closes the rest.
+        """
+        check_reason(reason)
+        check_label(actor, "actor")
+        kind = CONFIRMED if applied else DISCARDED
+        named = selection.deliveries or ()
+        target = named[0] if len(named) == 1 else "dead letters"
+        found = self.look(selection, actor=actor).numbers
+        if seen is not None:
+            found = tuple(sorted(set(seen.numbers).intersection(found)))
+
+        def close(tx: Tx, now: int, part: Sequence[int]) -> int:
+            count = close_letters(tx, part, (kind, now, None, str(actor), reason))
+            if count:
+                after = json.dumps({"dead_letters": count, "asked": selection.as_dict()})
+                append_audit(tx, now, actor, f"dead.{kind}", target, reason, None, after)
+            return count
+
+        parts = (found[first : first + _AT_ONCE] for first in range(0, len(found), _AT_ONCE))
+        return sum(self._ledger.transact_sync(partial(close, part=part), "operator") for part in parts)
+
+    def correct(
+        self, delivery_id: str, payload: Any, *, reason: str, actor: str = "library", doubts_settled: bool = False
+    ) -> str:
+        """Do a dead delivery's work with another payload, and close its dead letter; returns the new delivery's ID.
+
+        It is new work under a new ID, which nobody recognises as a repeat. So it is refused (:class:`Conflict`) where
+        an attempt took effect, and where one may have, unless ``doubts_settled``: somebody has asked. An event goes to
+        the dead delivery's destination alone.
+        """
+        check_reason(reason)
+        check_label(actor, "actor")
+        selection = Selection(deliveries=(delivery_id,))
+
+        def operation(tx: Tx, now: int) -> str:
+            (number,) = _look(tx, selection, actor).numbers
+            view = timeline.show(tx, timeline.find(tx, delivery_id))
+            permit_work(actor, view.handler)  # another payload is other work than somebody had begun
+            applied = view.effect == Verdict.APPLIED
+            if applied or (view.effect == Verdict.IN_DOUBT and not doubts_settled):
+                then = f"close it: redrive dead discard {view.id} --resolved applied --reason ..."
+                raise Conflict(
+                    f"delivery {view.id} {'took effect' if applied else 'may have taken effect'}",
+                    param="id",
+                    hint="a corrected payload has a new ID, which its receiver does not recognise: "
+                    + (then if applied else "ask there first, then say --doubts-settled"),
+                )
+            made = self._take(tx, now, view, payload)
+            if not close_letters(tx, [number], (CORRECTED, now, made, str(actor), reason)):
+                raise Conflict(f"delivery {view.id} was brought back or closed meanwhile", param="id")
+            append_audit(tx, now, actor, "dead.corrected", view.id, reason, None, json.dumps({"delivery": made}))
+            return made
+
+        return self._ledger.transact_sync(operation, "enqueue")
+
+    def _take(self, tx: Tx, now: int, view: DeliveryView, payload: Any) -> str:
+        order = self._work_of(view, payload, policy_of(tx, int(view.policy_version)))
+        made: Sequence[Enqueued]
+        if isinstance(order, Accept):
+            made = self._ledger.take_own(tx, now, order)
+        else:
+            made = self._ledger.take_own(tx, now, order)[0].deliveries
+        if len(made) != 1 or made[0].decided is not Decided.CREATED:
+            raise Conflict(
+                f"the destination does not take {view.event_type or view.handler} as before",
+                param="id",
+                hint="nothing was changed; see: redrive destination show",
+            )
+        return to_text("dlv", made[0].delivery_id)
+
+
+def _look(tx: Tx, selection: Selection, actor: str) -> Seen:
+    permit(actor, Role.OPERATOR, "close dead letters")
+    found: dict[int, int] = {}
+    named: list[tuple[str, int, bool]] = []
+    for page in chosen(tx, selection):
+        for seq, letter in page:
+            check_tenant(actor, letter)
+            found[seq] = letter.number
+            named.append((letter.delivery, letter.generation, letter.effect == Verdict.IN_DOUBT))
+    if selection.deliveries and not found:
+        why = Counter(why.value.replace("_", " ") for why, _ in not_dead(tx, selection, found))
+        raise NotFound(
+            f"nothing that was named is dead: {', '.join(f'{count:,} {what}' for what, count in why.items())}",
+            param="id",
+            hint="what became of one: redrive timeline ID",
+        )
+    if not found:
+        check_names(tx, selection, actor)
+    return Seen(len(found), digest_of(named), tuple(found.values()))
+
+
+def close_letters(tx: Tx, letters: Sequence[int], entry: tuple[object, ...]) -> int:
+    """Close those that are still open, each with an entry in its delivery's history; says how many."""
+    still = [one.letter for one in lock_letters(tx, letters) if one.letter_state == DeadLetterState.OPEN]
+    tx.many(sql("letters_close"), [(number,) for number in still])
+    tx.many(sql("letters_note"), [(number, *entry) for number in still])
+    return len(still)

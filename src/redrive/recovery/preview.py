@@ -1,0 +1,387 @@
+"""What a selection of dead letters is made of: what may come back, what may not and why, and what has changed since."""
+
+from __future__ import annotations
+
+import hashlib
+from collections import Counter
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, fields, replace
+from typing import Any, Final, Self
+
+from redrive.domain.actor import Actor, sees, sees_all, tenants_of
+from redrive.domain.delivery import DeadLetterState, Disposition
+from redrive.domain.effect import Verdict
+from redrive.domain.handlers import runs_user_code
+from redrive.domain.recovery import MAX_GENERATIONS, Facts, LeftOut, left_out
+from redrive.errors import Forbidden, InvalidInput
+from redrive.ledger.base import Ledger
+from redrive.ledger.limits import gate_names as names
+from redrive.ledger.limits import pauses
+from redrive.ledger.queries import timeline
+from redrive.ledger.queries.criteria import DeadFilter
+from redrive.ledger.records import DeadLetterView, DeliveryView, Record
+from redrive.ledger.statements import sql
+from redrive.ledger.stats import fleet
+from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import redrives
+from redrive.ledger.tables.policies import policy_of
+from redrive.ledger.tx import Tx, int_array
+from redrive.recovery.evidence import Died, Evidence, evidence, without_change
+
+MOST: Final = 1_000_000
+"""How many dead letters one plan may have."""
+NAMED: Final = 20
+"""How many deliveries that took effect a survey names, so that somebody can close just these."""
+LISTED: Final = 100
+"""How many tenants and event types a survey names."""
+_PAGE: Final = 1000
+_WHY_NOT_DEAD: Final = {
+    Disposition.WAITING.label: LeftOut.UNDER_WAY,
+    Disposition.LEASED.label: LeftOut.UNDER_WAY,
+    Disposition.DELIVERED.label: LeftOut.DELIVERED,
+    Disposition.NO_OP.label: LeftOut.DELIVERED,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """Which dead letters: those that a filter chooses, or those of some ``deliveries``. Raises :class:`InvalidInput`
+    for an empty list of these: whoever has found none does not mean all.
+
+    ``doubts_settled``: somebody has checked the deliveries that are left out because they may have taken effect.
+    ``generations``: how often a delivery may be brought back in all; more than usual is for an admin to say.
+    """
+
+    filter: DeadFilter = field(default_factory=DeadFilter)
+    deliveries: tuple[str, ...] | None = None
+    doubts_settled: bool = False
+    generations: int = MAX_GENERATIONS
+
+    def __post_init__(self) -> None:
+        if self.deliveries is not None:
+            if not self.deliveries:
+                raise InvalidInput("no delivery is named", param="deliveries")
+            object.__setattr__(self, "filter", replace(self.filter, deliveries=self.deliveries))
+
+    def as_dict(self) -> dict[str, Any]:
+        """As the ledger stores it: only what was given. Of single deliveries it has the number: the plan's items name
+        them.
+        """
+        shown: dict[str, Any] = {each.name: getattr(self.filter, each.name) for each in fields(DeadFilter)}
+        if self.deliveries:
+            shown = {"deliveries": len(self.deliveries)}
+        shown |= {"doubts_settled": self.doubts_settled or None, "generations": self.generations}
+        return {name: value for name, value in shown.items() if value is not None}
+
+    @classmethod
+    def of(cls, stored: Mapping[str, Any], named: Sequence[str]) -> Self | None:
+        """The selection that :meth:`as_dict` gave. ``named`` are the single deliveries that are left of it; None if
+        there were some, and none is left.
+        """
+        chosen = {each.name: stored[each.name] for each in fields(DeadFilter) if each.name in stored}
+        chosen |= {"state": DeadLetterState.OPEN, "deliveries": None}
+        if "deliveries" in stored and not named:
+            return None
+        how = bool(stored.get("doubts_settled")), stored.get("generations", MAX_GENERATIONS)
+        return cls(DeadFilter(**chosen), tuple(named) if "deliveries" in stored else None, *how)
+
+
+@dataclass(frozen=True, slots=True)
+class Group(Record):
+    """The dead letters of one destination and last category."""
+
+    destination: str
+    category: str
+    matches: int
+    left_out: int
+    again: int
+    in_doubt: int
+    """Of those that go again: they may have taken effect."""
+    recognised: bool = False
+    """Its receiver has reported repeats, and has not moved since: it will recognise a repeat of what is in doubt."""
+
+
+@dataclass(frozen=True, slots=True)
+class Survey(Record):
+    """A selection, looked at. Nothing was changed."""
+
+    groups: tuple[Group, ...]
+    left_out: Mapping[str, int]
+    """How many for each :class:`~redrive.domain.recovery.LeftOut`."""
+    tenants: tuple[str, ...]
+    """Whose work was chosen, also where none of it goes again; the first hundred."""
+    oldest_at: int | None
+    newest_at: int | None
+    sample: tuple[str, ...]
+    """The newest, the oldest and one in doubt."""
+    digest: str
+    """Of the deliveries that go again, and of which are in doubt: equal for the same ones."""
+    evidence: tuple[Evidence, ...]
+    causes: tuple[str, ...]
+    destinations: tuple[str, ...] = ()
+    """Where they go again: by name, with the tenant's where several have one of that name; else by handler."""
+    event_types: tuple[str, ...] = ()
+    """Of all that was chosen; the first hundred. Work that no event made has an empty one."""
+    returning: int = 0
+    """Of those that go again: how many were brought back before, and failed again."""
+    applied: tuple[str, ...] = ()
+    """Of those that are left out since they took effect: the newest, by their IDs."""
+    letters: tuple[tuple[int, int, bool], ...] = ()
+    """Number, delivery's seq and whether it is in doubt, of each that goes again; the newest first."""
+    died: tuple[Died, ...] = ()
+    """What the evidence was found with."""
+
+    def without_change(self, *, restart_counts: bool) -> list[str]:
+        """Of the destinations, those that :func:`~redrive.recovery.evidence.without_change` finds."""
+        return without_change(self.destinations, self.evidence, restart_counts=restart_counts)
+
+    @property
+    def selected(self) -> int:
+        """How many go again."""
+        return len(self.letters)
+
+    @property
+    def in_doubt(self) -> int:
+        """How many of them may have taken effect."""
+        return sum(group.in_doubt for group in self.groups)
+
+    def as_dict(self) -> dict[str, Any]:
+        """The record as JSON takes it, without each single dead letter and what the evidence goes by."""
+        shown = Record.as_dict(self)
+        del shown["letters"], shown["died"]
+        return {**shown, "left_out": dict(self.left_out), "selected": self.selected, "in_doubt": self.in_doubt}
+
+
+def digest_of(letters: Iterable[tuple[str, int, bool]]) -> str:
+    """The digest of dead letters, the newest first.
+
+    It covers each delivery's ID, the generation that died, so that an approval is not good for the next death, and
+    whether it may have taken effect. It does not cover the letters' numbers: they count up over everybody's work, and
+    would tell of it.
+    """
+    text = ",".join(f"{delivery}.{generation}{'?' if in_doubt else ''}" for delivery, generation, in_doubt in letters)
+    return hashlib.sha256(text.encode()).hexdigest()
+
+
+def survey(ledger: Ledger, selection: Selection, actor: str, besides: int = 0, *, unpaused: bool = False) -> Survey:
+    """Look at a selection; with ``unpaused`` what is paused counts as free. ``besides`` is the number of a redrive with
+    which it is compared: what that has counts as free, and others' work is passed over.
+
+    Raises :class:`NotFound` for a delivery that was never there, :class:`InvalidInput` for a selection of more than
+    :data:`MOST`, and :class:`Forbidden` for another tenant's work.
+    """
+    return ledger.read_sync(lambda tx: _Look(ledger, tx, selection, actor, besides, unpaused).survey())
+
+
+def chosen(tx: Tx, selection: Selection) -> Iterator[list[tuple[int, DeadLetterView]]]:
+    """The dead letters that a selection chooses, in pages, each after its delivery's seq; the newest first.
+
+    Raises :class:`NotFound` for a delivery that was never there.
+    """
+    from redrive.ledger.queries import search
+
+    after: str | None = None
+    while True:
+        page, after = search.numbered_dead(tx, selection.filter, after, _PAGE)
+        if page:
+            yield page
+        if after is None:
+            return
+
+
+def not_dead(tx: Tx, selection: Selection, dead: Container[int]) -> Iterator[tuple[LeftOut, DeliveryView | None]]:
+    """Of the deliveries that a selection names, those whose seqs are not among the ``dead``: why, and how each stands.
+
+    That is None where retention has taken it.
+    """
+    from redrive.ledger.queries import search
+
+    for seq in search.seqs(tx, selection.deliveries or ()):
+        if seq in dead:
+            continue
+        view = timeline.show(tx, seq) if tx.rows(sql("stands"), (seq,)) else None
+        yield _WHY_NOT_DEAD.get("" if view is None else view.disposition, LeftOut.CLOSED), view
+
+
+def check_names(tx: Tx, selection: Selection, actor: str) -> None:
+    """For a selection that chose nothing. Raises :class:`NotFound` where nothing is known by a name in it.
+
+    Who may see some of the work only is not told which names the rest has.
+    """
+    wanted = selection.filter
+    if sees_all(actor) and (
+        wrong := names.unknown(tx, destination=wanted.destination, handler=wanted.handler, tenant=wanted.tenant)
+    ):
+        raise wrong
+
+
+def check_tenant(actor: str, letter: DeadLetterView | DeliveryView) -> None:
+    """Raises :class:`Forbidden` for work of a tenant, or of an event type, that is not the actor's."""
+    if isinstance(actor, Actor) and not actor.may_touch(letter.tenant):
+        raise Forbidden("the selection has work of other tenants", param="tenant", hint="choose one of your own")
+    if not sees(actor, letter.tenant, letter.event_type):
+        raise Forbidden("the selection has work of other event types", param="event_type")
+
+
+class _Look:
+    """One pass over a selection's dead letters, which counts and collects what the :class:`Survey` says."""
+
+    def __init__(self, ledger: Ledger, tx: Tx, selection: Selection, actor: str, besides: int, unpaused: bool) -> None:
+        self.tx, self.selection, self.actor, self.besides = tx, selection, actor, besides
+        self.now = ledger.estimate()
+        self.destinations = {row.destination_id: row for row in registry.listed(tx, None)}
+        self.names = names.labels(tx, tenants_of(actor))
+        self.board = pauses.Board() if unpaused else pauses.board(tx, self.now)
+        self.workers = [worker for worker in fleet.workers(tx, self.now) if not worker.silent]
+        self.served = {route for worker in self.workers for route in worker.routes}
+        self.counts: dict[tuple[str, str], Counter[str]] = {}
+        self.why: Counter[LeftOut] = Counter()
+        self.tenants: dict[str, None] = {}
+        self.event_types: dict[str, None] = {}
+        self.causes: dict[str, None] = {}
+        self.handlers: dict[str, set[str]] = {}
+        """Of what goes again, by destination."""
+        self.died: dict[str, int] = {}
+        """When the newest of it died, by destination."""
+        self.versioned = bool(tx.rows(sql("workers_versioned"))[0][0])
+        self.failed_in: dict[str, set[str | None]] = {}
+        """Versions of the application in which each handler's deliveries failed last."""
+        self.doubted: dict[str, int] = {}
+        """Destinations of what goes again and may have taken effect: when the first of it was accepted."""
+        self.seqs: set[int] = set()
+        """Of deliveries that are named: those that are dead."""
+        self.letters: list[tuple[int, int, bool]] = []
+        self.named: list[tuple[str, int, bool]] = []
+        """The same by their deliveries' IDs and generations."""
+        self.applied: list[str] = []
+        self.returning = 0
+        self.sample: dict[str, str] = {}
+        self.first: DeadLetterView | None = None
+        self.last: DeadLetterView | None = None
+
+    def survey(self) -> Survey:
+        for page in chosen(self.tx, self.selection):
+            self._add_page(page)
+            if len(self.letters) > MOST:
+                raise InvalidInput(
+                    f"more than {MOST:,} dead letters at once",
+                    param="selection",
+                    hint="choose fewer, for example by --since",
+                )
+        self._add_not_dead()
+        return self._result()
+
+    def _add_page(self, page: Sequence[tuple[int, DeadLetterView]]) -> None:
+        if self.besides:
+            page = [one for one in page if sees(self.actor, one[1].tenant, one[1].event_type)]
+        seqs = [seq for seq, _ in page]
+        elsewhere = {row[0] for row in redrives.others(self.tx, self.now, self.besides, seqs)}
+        if self.selection.deliveries:
+            self.seqs.update(seqs)
+        if self.versioned:
+            for handler, version in self.tx.rows(sql("redrive_versions"), (int_array(self.tx, seqs),)):
+                self.failed_in.setdefault(handler, set()).add(version)
+        returns = self._returns(page)
+        for seq, letter in page:
+            self._add(seq, letter, returns.get(seq, letter.generation), elsewhere=seq in elsewhere)
+
+    def _returns(self, page: Sequence[tuple[int, DeadLetterView]]) -> dict[int, int]:
+        """How often deliveries were brought back and attempted, for those that may have reached the limit.
+
+        A return does not count if its release was halted or ended before an attempt.
+        """
+        often = [seq for seq, letter in page if letter.generation >= self.selection.generations]
+        if not often:
+            return {}
+        return dict.fromkeys(often, 0) | dict(self.tx.rows(sql("redrive_returns"), (int_array(self.tx, often),)))
+
+    def _add_not_dead(self) -> None:
+        """Count the deliveries that the selection names and that are not dead."""
+        for why, view in not_dead(self.tx, self.selection, self.seqs):
+            self.why[why] += 1
+            if view is not None:
+                check_tenant(self.actor, view)
+                self.tenants.setdefault(view.tenant)
+                self.event_types.setdefault(view.event_type or "")
+                group = view.destination, view.last_category or view.disposition
+                self.counts.setdefault(group, Counter())["matches"] += 1
+
+    def _result(self) -> Survey:
+        groups = sorted(self.counts.items(), key=lambda item: (-item[1]["matches"], item[0]))
+        recognise = set[str]()
+        if not isinstance(self.actor, Actor) or self.actor.event_types is None:  # it is counted over all events
+            recognise = {to for to, since in self.doubted.items() if registry.recognised(self.tx, to, since)}
+        died = tuple(self._died())
+        return Survey(
+            groups=tuple(
+                Group(to, category, n["matches"], n["matches"] - n["again"], n["again"], n["in_doubt"], to in recognise)
+                for (to, category), n in groups
+            ),
+            left_out={why.value: count for why, count in self.why.most_common()},
+            tenants=tuple(self.tenants)[:LISTED],
+            oldest_at=None if self.last is None else self.last.died_at,
+            newest_at=None if self.first is None else self.first.died_at,
+            sample=tuple(dict.fromkeys(self.sample.values())),
+            digest=digest_of(self.named),
+            evidence=tuple(evidence(self.tx, self.now, died)),
+            causes=tuple(self.causes),
+            destinations=tuple(sorted({self._name(to) for (to, _), n in self.counts.items() if n["again"]})),
+            event_types=tuple(self.event_types)[:LISTED],
+            returning=self.returning,
+            applied=tuple(self.applied),
+            letters=tuple(self.letters),
+            died=died,
+        )
+
+    def _add(self, seq: int, letter: DeadLetterView, returns: int, *, elsewhere: bool) -> None:
+        """Judge one dead letter, and count it with those that come back or with those that are left out."""
+        check_tenant(self.actor, letter)
+        self.tenants.setdefault(letter.tenant)
+        self.event_types.setdefault(letter.event_type or "")
+        policy = policy_of(self.tx, int(letter.policy_version))
+        registered = self.destinations.get(letter.destination)
+        facts = Facts(
+            effect=letter.effect,
+            generation=returns,
+            elsewhere=elsewhere,
+            disabled=registered is not None and not registered.enabled,
+            paused=bool(self.board.over(letter.handler, letter.destination, letter.tenant)),
+            served=not self.served or (letter.handler, letter.envelope_version) in self.served,
+            recognised=not runs_user_code(letter.handler),
+        )
+        why = left_out(facts, policy, doubts_settled=self.selection.doubts_settled, most=self.selection.generations)
+        count = self.counts.setdefault((letter.destination, letter.category), Counter())
+        count["matches"] += 1
+        if why is not None:
+            self.why[why] += 1
+            if why is LeftOut.APPLIED and len(self.applied) < NAMED:
+                self.applied.append(letter.delivery)
+            return
+        doubt = letter.effect == Verdict.IN_DOUBT
+        count["again"] += 1
+        count["in_doubt"] += doubt
+        self.letters.append((letter.number, seq, doubt))
+        self.named.append((letter.delivery, letter.generation, doubt))
+        self.returning += letter.generation > 0
+        self.causes.setdefault(letter.cause)
+        self.handlers.setdefault(letter.destination, set()).add(letter.handler)
+        self.died[letter.destination] = max(letter.died_at, self.died.get(letter.destination, 0))
+        self.first = self.first or letter
+        self.last = letter
+        self.sample.setdefault("newest", letter.delivery)
+        self.sample["oldest"] = letter.delivery
+        if doubt:
+            self.sample.setdefault("in doubt", letter.delivery)
+            since = self.doubted.get(letter.destination, letter.first_queued_at)
+            self.doubted[letter.destination] = min(since, letter.first_queued_at)
+
+    def _died(self) -> Iterator[Died]:
+        for destination, newest_at in sorted(self.died.items()):
+            handlers = sorted(self.handlers[destination])
+            failed_in = {handler: sorted(self.failed_in.get(handler, ()), key=str) for handler in handlers}
+            yield Died(destination, self._name(destination), newest_at, failed_in)
+
+    def _name(self, destination: str) -> str:
+        """What tells a destination from every other; for jobs that name none, their handlers."""
+        handlers = sorted(self.handlers.get(destination, ()))
+        return self.names.get(destination, destination) or f"handler {', '.join(handlers)}"

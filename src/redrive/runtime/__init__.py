@@ -1,0 +1,1 @@
+"""Assembly and supervision of worker processes."""

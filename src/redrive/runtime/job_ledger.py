@@ -1,0 +1,48 @@
+"""What jobs ask of the ledger: an outcome that commits with the caller's own transaction, and whether to begin."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from redrive.domain.delivery import Closed, Lease
+from redrive.domain.outcome import Outcome
+from redrive.ledger.lifecycle.close import closing_in
+from redrive.ledger.limits import gates
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+
+if TYPE_CHECKING:
+    from redrive.ledger.base import Ledger
+
+
+class Effects:
+    """What handlers' contexts close with, and ask. ``ledger`` opens it, ``random`` returns a float in [0, 1)."""
+
+    def __init__(self, ledger: Callable[[], Ledger], random: Callable[[], float]) -> None:
+        self._ledger = ledger
+        self._random = random
+
+    def close_in(self, connection: Any, lease: Lease, outcome: Outcome) -> Closed:
+        """Close an attempt in the caller's transaction; see :meth:`redrive.worker.context.Context.close_in`."""
+        return self._ledger().run_in(connection, self._closing(lease, outcome))
+
+    async def close_in_async(self, connection: Any, lease: Lease, outcome: Outcome) -> Closed:
+        """As :meth:`close_in`, on an async connection."""
+        return await self._ledger().run_in_async(connection, self._closing(lease, outcome))
+
+    async def was_closed(self, lease: Lease) -> bool:
+        """Whether the caller's transaction was committed."""
+        return await self._ledger().read(lambda tx: bool(tx.rows(sql("attempt_find"), (lease.seq, lease.fence))))
+
+    def stopped(self, lease: Lease) -> bool:
+        """Whether a pause or a block stands over a lease by now. Blocks."""
+        ledger = self._ledger()
+        at = (lease.handler, lease.destination, lease.tenant)
+        over = ledger.read_sync(lambda tx: gates.over(tx, ledger.estimate(), *at))
+        return any(gate.paused or gate.blocked_until_at is not None for gate in over)
+
+    def _closing(self, lease: Lease, outcome: Outcome) -> Callable[[Tx, int], Closed]:
+        ledger = self._ledger()
+        duration_us = max(0, ledger.estimate() - lease.started_at)
+        return closing_in(lease, outcome, self._random(), duration_us)

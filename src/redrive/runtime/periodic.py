@@ -1,0 +1,83 @@
+"""What a worker of an application does beside its attempts, and how often."""
+
+from __future__ import annotations
+
+import threading
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from redrive.domain.handlers import OWN_RETENTION, SWEEP
+from redrive.errors import ConfigError
+from redrive.ledger.maintenance.gate_cleaner import clean_up
+from redrive.ledger.maintenance.purge import purge
+from redrive.ledger.statements import sql
+from redrive.webhooks.disabling import Disabling
+from redrive.worker.engine import Worker
+from redrive.worker.maintenance import Job, in_thread
+from redrive.worker.tally import INTERVAL_S as REPORT_S
+
+if TYPE_CHECKING:
+    from redrive.ledger.base import Ledger
+    from redrive.ledger.tables.retention import RetentionRules
+    from redrive.runtime.application import Application
+
+CLEANUP_S: Final = 10.0
+DISABLING_S: Final = 10.0
+RECONCILE_S: Final = 60.0
+REDRIVE_S: Final = 3.0
+RETENTION_S: Final = 300.0
+RETENTION_TURN_S: Final = 3600.0
+
+
+def background_jobs(app: Application, worker: Worker, disabling: Disabling, *, child: bool) -> list[Job]:
+    """Everything that is done in the background. A solo child leaves to its worker what is not about attempts."""
+    jobs = [
+        Job("reaping", app.worker_settings.reap_s, worker.reap),
+        Job("reporting figures", REPORT_S, worker.report, urgent=worker.tally.urgent),
+    ]
+    if child:
+        return jobs
+    jobs += [
+        Job("cleaning up pauses and gates", CLEANUP_S, in_thread(partial(clean_up, app.ledger))),
+        Job("looking at disabled destinations", DISABLING_S, in_thread(disabling.look)),
+        Job("finishing holds and releases", RECONCILE_S, in_thread(app.destinations.reconcile)),
+        Job("releasing redrives", REDRIVE_S, in_thread(partial(_release, app))),
+    ]
+    if app.retention is not None and app.retention.shortest is not None and not schedules_retention(app):
+        retain = in_thread(partial(_retain, app.ledger, app.retention))
+        jobs.append(Job("retention", RETENTION_S, retain, turn_s=RETENTION_TURN_S))
+    return jobs
+
+
+def schedules_retention(app: Application) -> bool:
+    """Whether a schedule says when the ledger's own retention runs; else one worker of all does that about hourly."""
+    found = [one.payload.get("policy") for one in app.known_schedules.values() if one.handler == SWEEP]
+    return OWN_RETENTION in found
+
+
+def check_schedules(app: Application) -> None:
+    """Raises :class:`ConfigError` for a schedule of something that this application cannot run."""
+    for schedule in app.known_schedules.values():
+        if schedule.handler not in app.job_handlers:
+            raise ConfigError(
+                f"schedule {schedule.name!r} runs handler {schedule.handler!r}, which this application does not have",
+                param="schedules",
+                hint="give the schedule the name of one of its handlers",
+            )
+    if schedules_retention(app) and (app.retention is None or app.retention.shortest is None):
+        raise ConfigError(
+            "a schedule runs the ledger's own retention, which is not set",
+            param="retention",
+            hint='for example, in redrive.toml: [retention] with delivered = "90d"',
+        )
+
+
+def _release(app: Application, stop: threading.Event) -> None:
+    """Take redrives further. What that takes is loaded where there are any."""
+    if app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live"))):
+        app.releases.run(stop)
+
+
+def _retain(ledger: Ledger, rules: RetentionRules, stop: threading.Event) -> None:
+    """Take what is past its time, resting as long as it deletes."""
+    purge(ledger, rules, between=lambda took: not stop.wait(took))

@@ -1,0 +1,132 @@
+"""What makes an application clean up: two handlers, one that begins sweeps and one that does their partitions."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Mapping, Sequence
+from datetime import datetime
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final
+
+from redrive.cleanup.admission import HANDLER, Partition
+from redrive.cleanup.cleaner import UnknownPolicy, not_here
+from redrive.cleanup.options import parse_policies
+from redrive.cleanup.policy import RetentionPolicy, with_shared_sources
+from redrive.cleanup.sweeps import Sweeps
+from redrive.cleanup.target import Target, Targets
+from redrive.domain.handlers import OWN_RETENTION, SWEEP
+from redrive.domain.policy import Policy
+from redrive.domain.signals import Retry
+from redrive.errors import InvalidInput, NotFound
+from redrive.ledger.maintenance.election import take_turn
+from redrive.ledger.maintenance.purge import purge
+from redrive.producer.job_spec import JobSpec, prepare
+from redrive.worker.context import Context
+
+if TYPE_CHECKING:
+    from redrive.runtime.application import Application
+
+PATIENT: Final = Policy(max_age="365d")
+"""A large sweep at a low rate, or one that is paused, may take months. What fails is given up after a day or so, since
+its attempts are used up by then.
+"""
+_log = logging.getLogger("redrive.cleanup")
+
+
+class RetentionNotSet(Retry):
+    """The worker's application has the ledger's own retention not set: another one that shares the ledger may."""
+
+    __module__ = "redrive.cleaning"  # stored on attempts as the error class
+
+
+class Cleaning:
+    """An application's retention policies, and what is done by them."""
+
+    def __init__(self, app: Application) -> None:
+        self._app = app
+        self._policies: dict[str, RetentionPolicy] = {}
+        self._serves = False
+        self._targets = Targets(lambda: app.place)
+        self.sweeps = Sweeps(
+            self._policies, self._targets, lambda: app.ledger, self._queue, self._standing, self._period
+        )
+
+    def add(self, policies: Mapping[str, Any]) -> None:
+        """Clean up by these policies too; one takes the place of another of its name."""
+        parsed = parse_policies(policies)
+        if parsed and not self._policies:
+            self.serve_schedules()
+            self._app.handler(HANDLER, policy=PATIENT)(self.sweeps.cleaner.clean)
+        self._policies.update(parsed)
+        self._policies.update(with_shared_sources(self._policies))
+
+    def serve_schedules(self) -> None:
+        """Have the handler that schedules name."""
+        if not self._serves:
+            self._app.handler(SWEEP, policy=PATIENT)(self._begin)
+            self._serves = True
+
+    def target(self, policy: str) -> Target:
+        """The database that a policy is about."""
+        return self._targets.of(self.sweeps.policy(policy))
+
+    def close(self) -> None:
+        """Close the connections to swept databases."""
+        self._targets.close()
+
+    def _standing(self, delivery: str) -> str:
+        """Where a partition's delivery stands, in one word."""
+        try:
+            disposition = self._app.operations.show(delivery).disposition
+        except NotFound:  # listed, and not on the ledger yet; or purged
+            return "waiting"
+        # What has ended was not done yet when its partition was read.
+        return "running" if disposition in ("leased", "delivered", "no_op") else disposition
+
+    def _period(self, policy: str) -> int | None:
+        """How long it is from one scheduled sweep to the next, in microseconds."""
+        now = self._app.ledger.estimate()
+        found = [
+            following - coming
+            for schedule in self._app.known_schedules.values()
+            if schedule.handler == SWEEP and schedule.payload.get("policy") == policy
+            for coming, following in [tuple(islice(schedule.timing.after(now), 2))]
+        ]
+        return min(found, default=None)
+
+    def _begin(self, context: Context, job: Mapping[str, Any]) -> None:
+        """Admit the sweep of a schedule's due time: the handler ``sweep``."""
+        if not isinstance(job, Mapping) or "policy" not in job:
+            raise InvalidInput("a sweep's payload names its policy", param="payload", hint='{"policy": "notes"}')
+        if job["policy"] == OWN_RETENTION:
+            self._retain(context)
+            return
+        if job["policy"] not in self._policies:
+            raise not_here(self._app.ledger, context, UnknownPolicy(), f"this worker has no policy {job['policy']}")
+        due = job.get("due")
+        view = self.sweeps.run(job["policy"], None if due is None else datetime.fromisoformat(due))
+        coming = self.sweeps.forecast(view.policy)
+        if coming.too_long:
+            _log.warning("%s takes longer than its schedule leaves it: redrive sweep forecast %s", view.id, view.policy)
+
+    def _retain(self, context: Context) -> None:
+        """Take what is past its time on the ledger, resting as long as it deletes."""
+
+        def rest(took_s: float) -> bool:
+            time.sleep(took_s)
+            return context.holds_lease()
+
+        rules = self._app.retention
+        if rules is None or rules.shortest is None:
+            raise not_here(self._app.ledger, context, RetentionNotSet(), "the ledger's retention is not set here")
+        take_turn(self._app.ledger, "retention", 0)  # which tells when it last ran
+        purge(self._app.ledger, rules, between=rest)
+
+    def _queue(self, partitions: Sequence[Partition]) -> None:
+        """Enqueue a sweep's partitions. They differ in key and tenant alone: the rest is prepared once for all."""
+        app, one = self._app, partitions[0]
+        payload = {"policy": one.policy, "sweep": one.sweep}
+        spec = JobSpec(HANDLER, payload, one.key, one.label, destination=one.policy)
+        first = prepare(spec, app.job_handlers[HANDLER], False, app.max_payload_bytes, app.ledger.estimate)
+        app.accept([first._replace(delivery_id=one.id, tenant=one.label, key_text=one.key) for one in partitions])
