@@ -129,7 +129,7 @@ def run_child(script: str, role: str, *, timeout_s: float = 300, **options: obje
 
 def run_on_uvloop(main: Any) -> Any:
     """A coroutine on the loop that redrive's own worker uses: peers get the same one."""
-    from redrive.running import loop_factory
+    from redrive.runtime.runner import loop_factory
 
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         return runner.run(main)

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from redrive.ledger.criteria import DeliveryFilter
-
 from redrive import Redrive
 from redrive.domain.delivery import Disposition
+from redrive.ledger.queries.criteria import DeliveryFilter
 
 
 def pages(app: Redrive, destination: str) -> dict[str, str]:

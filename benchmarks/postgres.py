@@ -24,13 +24,13 @@ from typing import Any
 
 from common import SECRET_NAME
 from peers.child import BATCH, PATH, Pickup, body, heard, tell
-from redrive.running import loop_factory
 
 from redrive import Redrive
 from redrive.app import JobSpec
 from redrive.domain.delivery import Closed, Closing, Lease
 from redrive.domain.outcome import Outcome
 from redrive.domain.ports import LeaseGuard
+from redrive.runtime.runner import loop_factory
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.handler import WebhookHandler
 from redrive.webhooks.publish import Event

@@ -23,12 +23,12 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 import growth_fill
 import psycopg
 from postgres_server import benchmark_server
-from redrive.ledger.filters import DeadFilter
-from redrive.recovery.survey import Selection
 
 from redrive import Redrive, Retry, WorkerSettings
 from redrive.domain.gates import Rate
+from redrive.ledger.queries.filters import DeadFilter
 from redrive.recovery.plans import Pacing
+from redrive.recovery.preview import Selection
 
 PLAN_S = 10.0
 """The bar for a plan of 100,000."""

@@ -7,10 +7,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from redrive.ledger.search import DeliveryFilter
-
 from redrive import Redrive
 from redrive.domain.delivery import Disposition
+from redrive.ledger.queries.search import DeliveryFilter
 from redrive.ledger.records import AttemptView, DeliveryView
 from redrive.testing.checker import check
 from redrive.testing.receiver import Seen, read_log

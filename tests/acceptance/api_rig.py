@@ -11,11 +11,11 @@ from typing import Any
 
 import httpx2
 from jsonschema import Draft202012Validator
-from redrive.api.table import BELOW
 from tests.acceptance.console_rig import Night
 
 from redrive.api import Api
 from redrive.api.openapi import openapi
+from redrive.api.router import BELOW
 from redrive.domain.actor import Role
 
 

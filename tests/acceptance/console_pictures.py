@@ -15,8 +15,6 @@ from typing import Any, Final
 from unittest.mock import patch
 
 from playwright.sync_api import Browser, Page
-from redrive.insight.glance import Glance
-from redrive.recovery.survey import Selection
 from tests.acceptance.cleanup_rig import SWEEP
 from tests.acceptance.console_people import Hands, person, served, started
 from tests.acceptance.console_rig import (
@@ -35,6 +33,8 @@ from tests.acceptance.console_rig import (
 from redrive import Policy
 from redrive.domain.actor import Role
 from redrive.errors import LedgerUnavailable
+from redrive.insight.bounded_queries import Glance
+from redrive.recovery.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 
 PLACE: Final = Path(__file__).parents[2] / "docs" / "pictures"

@@ -12,7 +12,6 @@ from ipaddress import ip_network
 from pathlib import Path
 from typing import Any
 
-from redrive.ledger.audit import append_audit
 from starlette.testclient import TestClient
 from tests.acceptance.cleanup_rig import DUE, POLICY, Shop
 from tests.acceptance.cli_rig import Receiver
@@ -24,6 +23,7 @@ from redrive.console import Console
 from redrive.domain.actor import Role
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.units import HOUR, SECOND
+from redrive.ledger.tables.audit import append_audit
 from redrive.webhooks.settings import DestinationSettings
 
 UNAUTHORISED = Outcome(OutcomeKind.RETRYABLE, Category.CREDENTIAL_REFUSED, status=401)

@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from typing import Any
 
 import psycopg
-from redrive.running import Rest
 from tests.acceptance.engine_support import DEADLINE_S
 
 from redrive import Context, Policy, Redrive
 from redrive.domain.ports import Wants
+from redrive.runtime.runner import Rest
 from redrive.worker.settings import WorkerSettings
 
 POLICY = Policy(max_attempts=3, base=1000, cap=5000)

@@ -23,7 +23,7 @@ from redrive import Conflict, Context, Policy, Redrive
 from redrive.app import JobSpec
 from redrive.domain.gates import Gate, GateKind, Limit, WhenFull
 from redrive.errors import TooMuchWaiting
-from redrive.ledger import gates
+from redrive.ledger.limits import gates
 from redrive.webhooks.settings import DestinationSettings
 
 

@@ -13,9 +13,6 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
-from redrive.api.site import beside
-from redrive.ledger.audit import append_audit
-from redrive.ledger.purge import PURGED
 from starlette.applications import Starlette
 from starlette.routing import Mount
 from starlette.testclient import TestClient
@@ -25,11 +22,14 @@ from tests.acceptance.console_rig import BUSY, HOUR, OK, OWN, REFUSED, SECOND, n
 
 from redrive import Redrive
 from redrive.api import Api
+from redrive.api.application import beside
 from redrive.console import Console
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import Conflict
+from redrive.ledger.maintenance.purge import PURGED
+from redrive.ledger.tables.audit import append_audit
 from redrive.testing.receiver import Receiver
 from redrive.webhooks.guard import AddressPolicy
 

@@ -9,10 +9,6 @@ from typing import Any, Final
 
 import pytest
 from fastapi import FastAPI
-from redrive.api.site import beside
-from redrive.api.table import Row, routes
-from redrive.ledger.retention import RetentionRules
-from redrive.operations.changes import REFUSED
 from starlette.requests import Request
 from starlette.testclient import TestClient
 from tests.acceptance.api_rig import Desk, Person
@@ -22,12 +18,16 @@ from tests.contract.reads_support import START
 
 from redrive import Policy, Redrive
 from redrive.api import Api
+from redrive.api.application import beside
+from redrive.api.router import Row, routes
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.units import DAY
 from redrive.errors import Forbidden
+from redrive.ledger.tables.retention import RetentionRules
+from redrive.operations.audit_descriptions import REFUSED
 
 MISSING: Final = "00000000000000000000000000"
 IDS: Final = {"delivery": "dlv", "deliveries": "dlv", "destination": "dst", "redrive": "rdr"}

@@ -10,11 +10,11 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from redrive.ledger.verify import verify
 from tests.acceptance.cli_rig import APP, call, finished, ok, run, spawn, until
 from tests.services.postgres import PostgresServer
 
 from redrive import Redrive
+from redrive.ledger.integrity.verify import verify
 
 
 @pytest.fixture(autouse=True)

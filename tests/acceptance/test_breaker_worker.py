@@ -35,7 +35,7 @@ from redrive.domain import breaker
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, GateKind
 from redrive.insight.why import Insight
-from redrive.ledger import gates
+from redrive.ledger.limits import gates
 from redrive.webhooks.sender import Sender
 from redrive.worker.settings import WorkerSettings
 

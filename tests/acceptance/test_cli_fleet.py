@@ -9,12 +9,12 @@ import signal
 from pathlib import Path
 
 import pytest
-from redrive.ledger.fleet import SILENT_US
 from tests.acceptance.cli_rig import APP, call, children, environment, finished, ok, run, spawn, until
 from tests.acceptance.fleet_support import execute, plant_step, registered
 
 from redrive import Redrive, __version__
 from redrive.domain.ports import LIVE_US
+from redrive.ledger.stats.fleet import SILENT_US
 
 DAY_US = 86_400_000_000
 

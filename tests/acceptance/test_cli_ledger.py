@@ -20,7 +20,7 @@ from tests.services.pgbouncer import PgBouncer
 from tests.services.postgres import PostgresServer
 
 from redrive import __version__
-from redrive.config import Settings
+from redrive.config.settings import Settings
 from redrive.errors import ConfigError
 from redrive.ledger import checks, opening
 from redrive.ledger import migrate as rules

@@ -13,7 +13,7 @@ from tests.acceptance.cli_rig import APP, call, environment, finished, ok, run, 
 from redrive import Redrive
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
 from redrive.errors import InvalidInput
-from redrive.ledger import gates
+from redrive.ledger.limits import gates
 
 ACME = Gate(GateKind.TENANT, "acme")
 

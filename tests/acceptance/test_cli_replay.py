@@ -12,14 +12,14 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from redrive.recovery.survey import Selection
 from tests.acceptance.cli_rig import call, ok, run, spawn
 from tests.acceptance.console_rig import HOUR, INVALID, night
 
 from redrive import Permanent, Policy, Redrive, WorkerSettings
 from redrive.errors import Forbidden
-from redrive.ledger import search
+from redrive.ledger.queries import search
 from redrive.ledger.statements import sql
+from redrive.recovery.preview import Selection
 
 SHOP = """
 from pathlib import Path

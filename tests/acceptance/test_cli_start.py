@@ -14,7 +14,7 @@ import pytest
 from tests.acceptance.cli_rig import APP, call, command, environment, ok, run, write
 
 from redrive import __version__
-from redrive.config import NAMES, env_of
+from redrive.config.settings import NAMES, env_of
 from redrive.ledger.sqlite.migrate import migrations
 
 

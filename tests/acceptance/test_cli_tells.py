@@ -15,7 +15,7 @@ from redrive.app import Redrive
 from redrive.cli.explain import Known, explain
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import HOUR, SECOND
-from redrive.ledger import timeline
+from redrive.ledger.queries import timeline
 
 RULED_OUT = Outcome(OutcomeKind.PERMANENT, Category.HTTP_4XX, status=400, flags=Flag.RULED_OUT)
 EARLY = Outcome(OutcomeKind.RETRYABLE, Category.HTTP_4XX, status=425)

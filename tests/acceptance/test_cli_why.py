@@ -16,7 +16,7 @@ from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import MINUTE
 from redrive.domain.worker_report import TenantTally, WorkerReport
-from redrive.ledger import gates
+from redrive.ledger.limits import gates
 
 
 @pytest.fixture(params=["sqlite", "postgres"])

@@ -260,8 +260,7 @@ def test_wrong_settings_are_said_once_before_any_child(folder: Path) -> None:
 
 @pytest.mark.promise("worker-processes")
 def test_children_get_the_same_settings(folder: Path) -> None:
-    from redrive.cli.work import child_arguments
-
+    from redrive.cli.commands.worker import child_arguments
     from redrive.cli.session import Session
 
     flags = {"slots": "3", "allow_http": False, "allowed_ports": ["443", "8080"], "processes": "4", "ledger": None}
@@ -275,7 +274,7 @@ def test_children_get_the_same_settings(folder: Path) -> None:
 
 SUPERVISED = """
 import sys
-from redrive.worker.processes import Supervisor
+from redrive.runtime.supervisor import Supervisor
 
 def command(fd):
     return sys.argv[1:]

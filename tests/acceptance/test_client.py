@@ -12,8 +12,6 @@ from pathlib import Path
 from uuid import uuid4
 
 import pytest
-from redrive.ledger.filters import DeadFilter, DeliveryFilter
-from redrive.recovery.survey import Selection
 from tests.acceptance.console_rig import BUSY, OK, Night, night
 
 from redrive import JobSpec, Policy
@@ -24,8 +22,10 @@ from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.identity import UNIQUE
 from redrive.errors import Conflict, Forbidden, LedgerUnavailable, NotFound, Unauthenticated
+from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
 from redrive.ledger.records import Count
 from redrive.recovery.plans import Pacing
+from redrive.recovery.preview import Selection
 
 
 @pytest.fixture

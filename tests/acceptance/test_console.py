@@ -15,8 +15,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.filters import DeadFilter
-from redrive.recovery.survey import Selection
 from starlette.applications import Starlette
 from starlette.routing import Mount
 from starlette.testclient import TestClient
@@ -33,7 +31,9 @@ from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown
 from redrive.domain.units import DAY
 from redrive.errors import LedgerUnavailable
+from redrive.ledger.queries.filters import DeadFilter
 from redrive.recovery.plans import Plans
+from redrive.recovery.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 
 RAISED = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)
@@ -244,7 +244,7 @@ def test_what_was_not_counted_is_not_called_none(here: Night, monkeypatch: pytes
 def test_what_may_wait_behind_all_that_was_looked_at_is_not_said_to_be_nothing(
     here: Night, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.ledger.load.LOOKED", 5)
+    monkeypatch.setattr("redrive.ledger.stats.load.LOOKED", 5)
     here.destination("portal")
     here.publish(9)
     jobs = [JobSpec("job", {}, key=1, destination="far", policy=Policy(max_age="30d"))]
@@ -457,7 +457,7 @@ class Slowly:
             assert not which(chosen) or self.go.wait(30)
             return look(plans, chosen, **more)
 
-        monkeypatch.setattr("redrive.console.late.QUICK", 2)
+        monkeypatch.setattr("redrive.console.background_queries.QUICK", 2)
         monkeypatch.setattr(Plans, name, slowly)
 
 
@@ -469,7 +469,7 @@ def lose_one(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
         monkeypatch.setattr(Plans, name, look)
         raise LedgerUnavailable("the connection was lost")
 
-    monkeypatch.setattr("redrive.console.late.QUICK", 2)
+    monkeypatch.setattr("redrive.console.background_queries.QUICK", 2)
     monkeypatch.setattr(Plans, name, lost)
 
 
@@ -629,7 +629,7 @@ def test_rotating_a_secret_is_offered_only_to_those_who_may(here: Night) -> None
 def test_a_button_does_what_its_page_has_shown_or_nothing(
     here: Night, quick: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.console.late.QUICK", quick)
+    monkeypatch.setattr("redrive.console.background_queries.QUICK", quick)
     for name in ("portal", "bank"):
         here.destination(name)
     here.publish(3)
@@ -819,9 +819,9 @@ def test_what_is_in_doubt_is_found_and_held_behind_very_many_that_are_newer(
     doubted = here.publish(2)
     here.work(UNSURE)
     here.publish(20)
-    monkeypatch.setattr("redrive.ledger.lookup.LIVE_DRIVES", 5)
-    monkeypatch.setattr("redrive.insight.glance._PATIENCE_S", 0)
-    monkeypatch.setattr("redrive.insight.glance._PART", 5)
+    monkeypatch.setattr("redrive.ledger.queries.builder.LIVE_DRIVES", 5)
+    monkeypatch.setattr("redrive.insight.bounded_queries._PATIENCE_S", 0)
+    monkeypatch.setattr("redrive.insight.bounded_queries._PART", 5)
     ops = here.browser("ops", Role.OPERATOR)
     page = ops.get(f"/deliveries?state=waiting&doubt=1&destination={bank}").text
     assert set(re.findall(r"/deliveries/(dlv_\w+)", page)) == set(doubted)
@@ -833,9 +833,9 @@ def test_what_is_in_doubt_is_found_and_held_behind_very_many_that_are_newer(
 def test_all_that_match_are_held_however_far_they_are_and_nothing_else(
     here: Night, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.insight.glance._PATIENCE_S", 0.0)
-    monkeypatch.setattr("redrive.insight.glance._PART", 3)
-    monkeypatch.setattr("redrive.ledger.lookup.LIVE_DRIVES", 5)
+    monkeypatch.setattr("redrive.insight.bounded_queries._PATIENCE_S", 0.0)
+    monkeypatch.setattr("redrive.insight.bounded_queries._PART", 3)
+    monkeypatch.setattr("redrive.ledger.queries.builder.LIVE_DRIVES", 5)
     monkeypatch.setattr("redrive.console.pages.deliveries._AT_ONCE", 5)
     here.destination("bank", event_types=("lease.*",), policy=Policy(max_attempts=5, max_age=24 * HOUR))
     here.destination("portal", event_types=("other.*",))
@@ -1282,8 +1282,8 @@ def test_lists_filter_page_and_say_when_nothing_matches(here: Night, monkeypatch
     assert ops.get("/deliveries?q=portal").url.path == f"/destinations/{here.ids['portal']}"
     assert found[-1] in ops.get("/deliveries?q=lease.paid&since=1h").text
     assert re.findall(r"/deliveries/(dlv_\w+)", ops.get("/deliveries?q=E-4").text) == [found[3]]
-    monkeypatch.setattr("redrive.insight.glance._PATIENCE_S", 0)
-    monkeypatch.setattr("redrive.insight.glance._PART", 30)
+    monkeypatch.setattr("redrive.insight.bounded_queries._PATIENCE_S", 0)
+    monkeypatch.setattr("redrive.insight.bounded_queries._PART", 30)
     rare = ops.get("/deliveries?state=delivered").text
     assert "None of the latest ones matches" in words(rare)
     assert "No delivery matches all of this" in words(ops.get(link(rare, "Look at older ones")).text)
@@ -1396,7 +1396,7 @@ def test_everything_that_goes_out_is_halted_at_one_press_also_while_the_ledger_d
         raise LedgerUnavailable("the ledger did not answer within 5 s")
 
     with monkeypatch.context() as broken:
-        broken.setattr("redrive.insight.glance.Glance.deliveries", fails)
+        broken.setattr("redrive.insight.bounded_queries.Glance.deliveries", fails)
         broken.setattr("redrive.operations.pausing.Pausing.board", fails)
         page = ops.get("/deliveries")
         assert (page.status_code, "The ledger did not answer within 5 s" in words(page.text)) == (503, True)

@@ -12,10 +12,6 @@ from types import SimpleNamespace
 
 import pytest
 from fastapi import FastAPI
-from redrive.console.site import ACTIONS, PAGES
-from redrive.ledger.filters import DeadFilter
-from redrive.operations.refusals import Refusals
-from redrive.recovery.survey import Selection
 from starlette.requests import Request
 from starlette.testclient import TestClient
 from tests.acceptance.api_rig import Desk
@@ -23,10 +19,14 @@ from tests.acceptance.console_rig import HOUR, INVALID, OWN, SECOND, UNSURE, Nig
 from tests.acceptance.test_console import form, link, press, text, words
 
 from redrive import JobSpec, Policy
+from redrive.auth.denials import Refusals
 from redrive.console import Console
+from redrive.console.application import ACTIONS, PAGES
 from redrive.domain.actor import Actor, Role
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Outcome
+from redrive.ledger.queries.filters import DeadFilter
+from redrive.recovery.preview import Selection
 
 
 @pytest.fixture
@@ -211,7 +211,7 @@ def test_a_viewer_looks_at_everything_and_changes_nothing(here: Night) -> None:
 @pytest.mark.promise("console-posts", "console-refusals")
 def test_what_other_sites_post_is_in_the_audit_and_cannot_fill_it(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     clock = [0.0]
-    monkeypatch.setattr("redrive.operations.refusals.time", SimpleNamespace(monotonic=lambda: clock[0]))
+    monkeypatch.setattr("redrive.auth.denials.time", SimpleNamespace(monotonic=lambda: clock[0]))
     path, evil = f"/destinations/{here.destination('portal')}/pause", {"sec-fetch-site": "cross-site"}
     ops, stranger, before = here.browser("ops"), TestClient(Console(here.app)), entries(here)
     for _ in range(5):
@@ -235,7 +235,7 @@ def test_a_flood_of_refusals_is_counted_and_does_not_fill_the_audit(
     here: Night, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     clock = [0.0]
-    monkeypatch.setattr("redrive.operations.refusals.time", SimpleNamespace(monotonic=lambda: clock[0]))
+    monkeypatch.setattr("redrive.auth.denials.time", SimpleNamespace(monotonic=lambda: clock[0]))
     refusals, before = Refusals(here.app), entries(here)
     for name in ["ada"] * 100 + ["ben"]:
         refusals.tell(name, "look", "a viewer may not do that")
@@ -303,8 +303,8 @@ def test_whatever_is_done_with_others_work_ones_own_pages_are_the_same(
     """
     for page in ("deliveries", "redrives"):
         monkeypatch.setattr(f"redrive.console.pages.{page}._PAGE", 1)
-    monkeypatch.setattr("redrive.insight.glance._PATIENCE_S", 0)
-    monkeypatch.setattr("redrive.insight.glance._PART", 3)
+    monkeypatch.setattr("redrive.insight.bounded_queries._PATIENCE_S", 0)
+    monkeypatch.setattr("redrive.insight.bounded_queries._PART", 3)
     others = "zoe" if by == "tenant" else "acme"
     limits = {"tenants": ["acme"]} if by == "tenant" else {"event_types": ["lease.**"]}
     seen: list[dict[str, str]] = []

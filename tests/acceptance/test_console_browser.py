@@ -11,8 +11,6 @@ from typing import Any, Final
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Page, expect
-from redrive.ledger.filters import DeadFilter
-from redrive.recovery.survey import Selection
 from tests.acceptance.cleanup_rig import SWEEP
 from tests.acceptance.cli_rig import SECRET, receiver
 from tests.acceptance.console_people import Hands, person, served, started
@@ -21,7 +19,9 @@ from tests.acceptance.test_console import Slowly
 
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Rate
+from redrive.ledger.queries.filters import DeadFilter
 from redrive.recovery.plans import Pacing
+from redrive.recovery.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 
 LOOKS: Final[dict[int, Any]] = {1280: "light", 390: "dark"}

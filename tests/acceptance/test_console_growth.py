@@ -13,7 +13,6 @@ import psycopg
 import pytest
 from benchmarks import growth_fill
 from benchmarks.console_pages import pages
-from redrive.recovery.survey import Selection
 from starlette.testclient import TestClient
 from tests.services.postgres import PostgresServer
 
@@ -21,9 +20,10 @@ from redrive import DestinationSettings, Redrive
 from redrive.console import Console
 from redrive.domain.actor import Actor, Role
 from redrive.domain.schedule import DueDecision
-from redrive.ledger import schedules
+from redrive.ledger.tables import schedules
 from redrive.ledger.tx import Tx
 from redrive.recovery.plans import Pacing
+from redrive.recovery.preview import Selection
 
 FEW, MANY, DEAD = 12_000, 36_000, 200
 """More than any page looks at, and three times as many."""
@@ -75,7 +75,7 @@ def ran(tx: Tx, now: int, seqs: Sequence[int]) -> None:
 def test_no_page_reads_more_because_more_was_delivered(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.insight.glance._PATIENCE_S", 0)  # what is rare is looked for in one part,
+    monkeypatch.setattr("redrive.insight.bounded_queries._PATIENCE_S", 0)  # what is rare is looked for in one part,
     monkeypatch.setattr("redrive.console.pages.deliveries._PATIENCE_S", 60)  # and each filter is counted without
     growth_fill.prepare(database)
     with psycopg.connect(database, autocommit=True) as db:

@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
-from redrive.console.site import ACTIONS, OF_EVENTS
-from redrive.recovery.survey import Selection
 from starlette.testclient import TestClient
 from tests.acceptance.cli_rig import SECRET, Receiver, receiver
 from tests.acceptance.console_rig import INVALID, Night, night
 
+from redrive.console.application import ACTIONS, OF_EVENTS
 from redrive.domain.actor import Role
+from redrive.recovery.preview import Selection
 
 FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/deliveries/hold", {}, Role.OPERATOR),

@@ -30,7 +30,7 @@ from tests.acceptance.engine_support import (
 )
 from tests.acceptance.fleet_support import execute
 
-from redrive import Context, Policy, Redrive, Retry, background
+from redrive import Context, Policy, Redrive, Retry
 from redrive.app import JobSpec
 from redrive.domain.breaker import HEARD_US, BreakerRules
 from redrive.domain.gates import Gate, GateKind
@@ -38,7 +38,8 @@ from redrive.domain.ports import Wants
 from redrive.domain.units import HOUR
 from redrive.domain.worker_report import DestinationTally, WorkerReport
 from redrive.errors import RedriveError, TooMuchWaiting
-from redrive.ledger import gates
+from redrive.ledger.limits import gates
+from redrive.runtime import periodic as background
 from redrive.webhooks.disabling import DISABLED, Disabling
 from redrive.worker.settings import WorkerSettings
 

@@ -10,7 +10,6 @@ from typing import Any
 
 import psycopg
 import pytest
-from redrive.ledger.postgres.look import LOOK_S
 from tests.acceptance.engine_support import DEADLINE_S, assert_verified, faulty, seen, tries, until, working
 from tests.acceptance.fleet_support import (
     LATER,
@@ -29,12 +28,13 @@ from redrive.app import JobSpec
 from redrive.domain.envelope import decode_json
 from redrive.domain.ports import LIVE_US
 from redrive.errors import LedgerBusy, LedgerVersion
-from redrive.ledger import fleet
 from redrive.ledger.postgres.ledger import PostgresLedger
+from redrive.ledger.postgres.polling import LOOK_S
 from redrive.ledger.postgres.statements import text_of
 from redrive.ledger.records import Count
 from redrive.ledger.sqlite.connect import connect
 from redrive.ledger.sqlite.statements import arranged, sql
+from redrive.ledger.stats import fleet
 from redrive.worker.heartbeat import Heartbeat
 from redrive.worker.settings import WorkerSettings
 

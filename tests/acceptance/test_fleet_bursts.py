@@ -7,13 +7,13 @@ import time
 from typing import Any
 
 import pytest
-from redrive.running import Rest
 from tests.acceptance.engine_support import DEADLINE_S, ONCE, assert_verified, faulty, seen, tries, until
 from tests.acceptance.fleet_support import LATER, POLICY, burst, job, made, registered, reserved
 
 from redrive import Context, Retry
 from redrive.app import JobSpec
 from redrive.errors import InvalidInput
+from redrive.runtime.runner import Rest
 
 
 @pytest.mark.promise("worker-burst")

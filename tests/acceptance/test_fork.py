@@ -16,9 +16,10 @@ from typing import Any
 import pytest
 from tests.acceptance import fork_child
 
-from redrive import Redrive, fork
+from redrive import Redrive
 from redrive.domain import identity
 from redrive.errors import RedriveError
+from redrive.process import fork
 
 SCENARIOS = ["idle", "moments", "signalled", "daemon", "detached", "worked", "executed", "pooled", "answers", "untold"]
 
@@ -180,7 +181,7 @@ def test_a_transaction_that_was_open_at_the_fork_is_the_parents(
 @THREADS
 @pytest.mark.promise("fork-loses-nothing")
 def test_a_fork_does_not_wait_for_ever_for_a_thread_that_reads(app: Redrive, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redrive.fork.PATIENCE_S", 0.2)
+    monkeypatch.setattr("redrive.process.fork.PATIENCE_S", 0.2)
     reading, enough = threading.Event(), threading.Event()
 
     def read(tx: Any) -> None:

@@ -15,13 +15,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from redrive.ledger.verify import verify
 from tests.acceptance.cli_rig import environment, finished, ok, spawn, until
 from tests.acceptance.fleet_support import execute
 
 from redrive import Policy, Redrive
 from redrive.app import JobSpec
 from redrive.domain.gates import Gate, GateKind
+from redrive.ledger.integrity.verify import verify
 
 PLACES, WORKERS, HITS = 5, 3, 6
 ENOUGH = 60

@@ -8,15 +8,15 @@ import tomllib
 from pathlib import Path
 
 import pytest
-from redrive.ledger.load import WINDOW_US
-from redrive.limits import parse_breaker, parse_limits
 from tests.acceptance.cli_rig import environment, ok, run
 
+from redrive.config.limits import parse_breaker, parse_limits
 from redrive.domain import fairness
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.decide import OWN_FAULTS_PER_ATTEMPT
 from redrive.domain.gates import Rate
 from redrive.insight.why import MAX_WINDOW_US
+from redrive.ledger.stats.load import WINDOW_US
 from redrive.worker.settings import WorkerSettings
 
 SECOND = 1_000_000

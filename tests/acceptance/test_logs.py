@@ -15,8 +15,6 @@ import pytest
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from redrive.api.table import routes
-from redrive.console.site import PAGES
 from starlette.testclient import TestClient
 from tests.acceptance.api_rig import Person
 from tests.acceptance.cli_rig import LOCAL, call, ok, receiver, run, spawn
@@ -25,7 +23,9 @@ from tests.acceptance.test_api_access import ask
 
 from redrive import Redrive, tracing
 from redrive.api import Api
+from redrive.api.router import routes
 from redrive.console import Console
+from redrive.console.application import PAGES
 from redrive.domain.actor import Role
 from redrive.logs import JsonFormatter
 

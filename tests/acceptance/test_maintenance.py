@@ -10,8 +10,9 @@ from typing import Any
 import pytest
 from tests.acceptance.engine_support import make, until, working
 
-from redrive import Context, running
+from redrive import Context
 from redrive.ledger.sqlite.ledger import SqliteLedger
+from redrive.runtime import runner as running
 from redrive.worker.maintenance import Job, Maintenance
 
 JOBS = {

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.api.site import Api, beside
 from tests.acceptance.cli_rig import command, environment, finished, ok, run, spawn
 
 from redrive import ConfigError, Context, Redrive
+from redrive.api.application import Api, beside
 from redrive.console import Console
 from redrive.console.server import Server
 from redrive.scheduling.definition import parse_schedules

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.worker.solo import spec_of
 from tests.acceptance.engine_support import DEADLINE_S
 from tests.acceptance.fleet_support import execute
 from tests.services import python
@@ -25,6 +24,7 @@ from redrive.app import JobSpec
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.ports import Wants
 from redrive.queues.database import DatabaseMechanism
+from redrive.runtime.isolation import spec_of
 from redrive.worker.engine import Worker
 from redrive.worker.maintenance import Job, Maintenance
 from redrive.worker.settings import WorkerSettings

@@ -13,13 +13,13 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from redrive.worker.quiet import PAUSE_S, Quiet
-from redrive.worker.solo import USELESS, SoloChildren, spec_of
 from tests.acceptance.engine_support import DEADLINE_S
 from tests.services.threads import no_new_threads
 
 from redrive.errors import ConfigError
-from redrive.worker import solo
+from redrive.runtime import isolation as solo
+from redrive.runtime.isolation import USELESS, SoloChildren, spec_of
+from redrive.worker.exclusive import PAUSE_S, Quiet
 
 HEAD = """
 import os, sys, time
@@ -282,7 +282,7 @@ def test_an_application_is_found_where_it_was_made(modules: Path) -> None:
 @pytest.mark.promise("children-find-the-application")
 def test_an_application_of_a_script_is_found_by_its_file_and_of_a_run_module_by_its_name(tmp_path: Path) -> None:
     text = (
-        "from redrive.worker.solo import spec_of\n"
+        "from redrive.runtime.isolation import spec_of\n"
         "app = object()\n"
         "if __name__ == '__main__':\n"
         "    found = spec_of(app)\n"

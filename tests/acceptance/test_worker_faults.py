@@ -31,9 +31,10 @@ from tests.acceptance.engine_support import (
 )
 from tests.acceptance.fleet_support import execute, made
 
-from redrive import Context, Policy, Redrive, Retry, background
+from redrive import Context, Policy, Redrive, Retry
 from redrive.errors import LedgerBusy, LedgerError, LedgerFull, LedgerUnavailable
 from redrive.ledger.sqlite import connect as connecting
+from redrive.runtime import periodic as background
 from redrive.webhooks.destinations import Destinations
 from redrive.worker.settings import WorkerSettings
 

@@ -14,13 +14,13 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from redrive.worker.processes import LEAVE_S
 from tests.acceptance.engine_support import DEADLINE_S, environ
 from tests.acceptance.fleet_support import POLICY, execute, made
 from tests.services import python
 
 from redrive import Redrive
 from redrive.app import JobSpec
+from redrive.runtime.supervisor import LEAVE_S
 
 JOBS = 5
 DRAIN_S = 2.0

@@ -21,12 +21,12 @@ from tests.contract.postgres_schemas import Schemas
 
 from redrive.domain.delivery import Disposition, Enqueued, NewDelivery, NewEvent, Published
 from redrive.errors import LedgerCorrupt
-from redrive.ledger import registry
 from redrive.ledger.base import Publish
 from redrive.ledger.postgres import accept
 from redrive.ledger.postgres.ledger import PostgresLedger
 from redrive.ledger.sqlite.clock import LedgerClock
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
 ENVIRONMENT = "test"

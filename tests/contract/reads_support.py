@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.entries import State
 from tests.contract.sqlite_files import new_ledger
 
 from redrive.domain import identity
@@ -22,12 +21,13 @@ from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Jitter, Policy
 from redrive.domain.ports import Wants
 from redrive.domain.units import HOUR, SECOND
-from redrive.ledger import registry
 from redrive.ledger.base import Accept, Publish
 from redrive.ledger.opening import create, open_ledger
 from redrive.ledger.sqlite import reserve
 from redrive.ledger.sqlite.fair import Turns
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables.history import State
 from redrive.ledger.tx import Tx
 
 START = 1_800_000_000 * SECOND

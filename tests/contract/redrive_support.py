@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from redrive.ledger.redrives import RedriveView
-from redrive.ledger.verify import verify
-from redrive.recovery.survey import Selection
 from tests.contract.reads_support import OK, REFUSED, Desk
 
 from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
+from redrive.ledger.integrity.verify import verify
+from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.plans import Pacing, Plans
+from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 
 FAST = Pacing(rate=Rate(1_000_000, 1_000_000), canary=0)

@@ -26,12 +26,12 @@ from tests.contract.sqlite_files import new_ledger
 from redrive.domain.delivery import Closed, Closing, Disposition, Enqueued, Lease, NewDelivery, NewEvent, Published
 from redrive.domain.outcome import Outcome
 from redrive.domain.ports import Wants
-from redrive.ledger import registry
 from redrive.ledger.sqlite import enqueue
 from redrive.ledger.sqlite.clock import LedgerClock
 from redrive.ledger.sqlite.ledger import SqliteLedger
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx, Row, Tx
+from redrive.ledger.tables import destinations as registry
 
 ENVIRONMENT = "test"
 R = TypeVar("R", bound=NamedTuple)

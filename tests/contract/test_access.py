@@ -6,21 +6,21 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from redrive.ledger.filters import AuditFilter, DeadFilter, DeliveryFilter
-from redrive.operations.desk import Operations
-from redrive.operations.tokens import LINK, SESSION, Tokens
-from redrive.recovery.survey import Selection
 from tests.contract.reads_support import LEDGERS, REFUSED, Desk, opened, place
 
+from redrive.auth.tokens import LINK, SESSION, Tokens
 from redrive.domain.actor import Actor, Role
 from redrive.domain.event_filter import EventFilter, matches_any
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import to_text
 from redrive.domain.units import HOUR
 from redrive.errors import Forbidden, InvalidInput, NotFound, Unauthenticated
+from redrive.ledger.queries.filters import AuditFilter, DeadFilter, DeliveryFilter
 from redrive.operations.audit import Audit
+from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
 from redrive.recovery.plans import Plans
+from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 
 

@@ -9,9 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.admission import DEFAULT_ROOM_US, MOST_ROOM_US, room_us, too_much
-from redrive.ledger.gate_upkeep import clean_up
-from redrive.ledger.verify import verify
 from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, Desk, opened, place
 
 from redrive.domain import identity
@@ -20,8 +17,12 @@ from redrive.domain.gates import Gate, GateKind, Limit, WhenFull
 from redrive.domain.policy import Policy
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import LedgerError
-from redrive.ledger import gates, timeline
 from redrive.ledger.base import Accept
+from redrive.ledger.integrity.verify import verify
+from redrive.ledger.limits import gates
+from redrive.ledger.limits.admission import DEFAULT_ROOM_US, MOST_ROOM_US, room_us, too_much
+from redrive.ledger.maintenance.gate_cleaner import clean_up
+from redrive.ledger.queries import timeline
 from redrive.ledger.records import iso
 from redrive.operations.pausing import Pausing
 

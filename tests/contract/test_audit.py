@@ -14,8 +14,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.audit import GENESIS, append_audit, audit_digest
-from redrive.ledger.chain import Checkpoint, Damage, read_checkpoints
 from tests.acceptance.cli_rig import receiver
 from tests.contract.reads_support import LEDGERS, OK, Desk, opened, place
 
@@ -26,8 +24,10 @@ from redrive.domain.identity import to_text
 from redrive.domain.policy import WEBHOOKS
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import EnvironmentMismatch, InvalidInput, RedriveError
+from redrive.ledger.integrity.audit_chain import Checkpoint, Damage, read_checkpoints
 from redrive.ledger.records import span
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.audit import GENESIS, append_audit, audit_digest
 from redrive.ledger.tx import Tx
 from redrive.operations.audit import Audit, AuditFilter, Change, csv_lines
 
@@ -139,7 +139,7 @@ def test_each_decision_says_who_did_what_from_what_to_what_why_and_from_where(de
 
 @pytest.mark.promise("audit-tells-each-decision")
 def test_a_purge_says_by_which_rules_it_took_what(desk: Desk, app: Redrive) -> None:
-    from redrive.ledger.retention import RetentionRules
+    from redrive.ledger.tables.retention import RetentionRules
 
     desk.enqueue("one")
     desk.attempt(OK)

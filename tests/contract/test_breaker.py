@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.report import KEPT_US
 from tests.contract.fair_support import JOB, LASTING, Line
 from tests.contract.reads_support import BUSY, LEDGERS, OK, SECOND, START, opened, place
 
@@ -21,8 +20,9 @@ from redrive.domain.gates import Breaker, Gate, GateKind, Limit, Rate
 from redrive.domain.outcome import THROTTLED, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import DAY, HOUR, MINUTE
 from redrive.domain.worker_report import DestinationTally, TenantTally, WorkerReport
-from redrive.ledger import gate_upkeep
-from redrive.ledger import gates as stored
+from redrive.ledger.lifecycle.worker_report import KEPT_US
+from redrive.ledger.limits import gates as stored
+from redrive.ledger.maintenance import gate_cleaner as gate_upkeep
 from redrive.worker.tally import Tally
 
 RULES = BreakerRules(volume=10, open_us=30 * SECOND, open_most_us=100 * SECOND)

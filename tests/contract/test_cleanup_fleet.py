@@ -7,13 +7,13 @@ from typing import Any
 
 import pytest
 import sqlalchemy as sa
-from redrive.recovery.survey import Selection
 from tests.contract.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Policy, Redrive
 from redrive.cleanup import admission, sweeps
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.units import HOUR
+from redrive.recovery.preview import Selection
 from redrive.testing.clock import Clock
 
 NOTES = {**POLICY, "holds": HOLDS}

@@ -9,7 +9,6 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
-from redrive.ledger.verify import verify
 from tests.contract.fair_support import JOB, Line, destinations, tenants
 from tests.contract.reads_support import BUSY, LEDGERS, SECOND, START, opened, place
 
@@ -19,6 +18,7 @@ from redrive.domain.gates import GateKind
 from redrive.domain.policy import Policy
 from redrive.domain.ports import Wants
 from redrive.domain.units import MINUTE
+from redrive.ledger.integrity.verify import verify
 from redrive.worker.lanes import Lanes
 
 

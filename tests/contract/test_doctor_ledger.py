@@ -8,8 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.filters import DeadFilter
-from redrive.recovery.survey import Selection
 from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, Desk, opened, place
 from tests.contract.redrive_support import attempt_all, bury, of, released, stepped
 
@@ -20,7 +18,9 @@ from redrive.doctor.rules import ADVICE, Rule
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import HOUR, SECOND
+from redrive.ledger.queries.filters import DeadFilter
 from redrive.recovery.plans import Plans
+from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 
 QUICK = Policy(max_attempts=2, base=1000, cap=1000)

@@ -8,11 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.effects import effect_of
-from redrive.ledger.filters import DeadFilter, DeliveryFilter
-from redrive.ledger.verify import verify
-from redrive.operations.desk import Operations
-from redrive.recovery.survey import Selection
 from tests.contract.reads_support import BUSY, LEDGERS, POLICY, REFUSED, UNSURE, Churn, Desk, opened, place
 from tests.contract.redrive_support import released, sound, stepped
 
@@ -23,10 +18,17 @@ from redrive.domain.identity import to_text
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown
 from redrive.domain.units import HOUR, SECOND
-from redrive.ledger import deaths, doubts, search, timeline
+from redrive.ledger.integrity.verify import verify
+from redrive.ledger.lifecycle import dead_letter_log as deaths
+from redrive.ledger.queries import search, timeline
+from redrive.ledger.queries.ambiguity import effect_of
+from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
 from redrive.ledger.records import Count
+from redrive.ledger.stats import in_doubt as doubts
+from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
 from redrive.recovery.plans import Plans
+from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 
 RAISED = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR, error="KeyError")
@@ -221,7 +223,7 @@ def test_of_what_waits_for_a_destination_those_are_counted_that_may_have_taken_e
     desk.change("UPDATE @destination SET credential = 'shared'")
     assert counted(GateKind.CREDENTIAL, "shared") == Count(4)
     with monkeypatch.context() as fewer:
-        fewer.setattr("redrive.ledger.credentials.SHARING", 0)
+        fewer.setattr("redrive.ledger.limits.credentials.SHARING", 0)
         assert counted(GateKind.CREDENTIAL, "shared") == Count(0, more=True), "of very many, some are looked at"
     name = desk.ledger.read_sync(lambda tx: timeline.show(tx, held)).id
     Pausing(desk.ledger).hold(name, reason="asking", actor="ann")

@@ -13,14 +13,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from redrive.ledger.close import close_held
-from redrive.ledger.filters import DeadFilter, DeliveryFilter
-from redrive.ledger.purge import purge
-from redrive.ledger.redrives import RedriveView
-from redrive.ledger.retention import RetentionRules
-from redrive.operations.desk import Operations
-from redrive.recovery.letters import Letters
-from redrive.recovery.survey import Selection
 from tests.contract.reads_support import (
     BUSY,
     LEDGERS,
@@ -46,9 +38,17 @@ from redrive.domain.release import State
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.why import Insight
+from redrive.ledger.lifecycle.close import close_held
+from redrive.ledger.maintenance.purge import purge
+from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Tx
+from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
+from redrive.recovery.dead_letters import Letters
 from redrive.recovery.plans import Pacing, Plans
+from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 from redrive.webhooks.disabling import Disabling
 

@@ -6,11 +6,11 @@ import threading
 from pathlib import Path
 
 import pytest
-from redrive.ledger.verify import verify
 from tests.contract.reads_support import POLICY, START, UNSURE, opened
 
 from redrive import Conflict, Redrive
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
+from redrive.ledger.integrity.verify import verify
 from redrive.webhooks import destinations
 from redrive.webhooks.settings import DestinationSettings
 

@@ -10,11 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.filters import DeadFilter
-from redrive.ledger.verify import verify
-from redrive.operations.desk import Operations
-from redrive.recovery.letters import Letters, close_letters
-from redrive.recovery.survey import Selection
 from tests.contract.reads_support import LEDGERS, POLICY, REFUSED, UNSURE, Desk, opened, place
 
 from redrive import Redrive
@@ -24,8 +19,13 @@ from redrive.domain.identity import to_text
 from redrive.domain.outcome import Outcome
 from redrive.domain.units import SECOND
 from redrive.errors import Conflict, Forbidden, NotFound
+from redrive.ledger.integrity.verify import verify
+from redrive.ledger.queries.filters import DeadFilter
+from redrive.operations.operator_api import Operations
 from redrive.recovery import steps
+from redrive.recovery.dead_letters import Letters, close_letters
 from redrive.recovery.plans import Pacing, Plans
+from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 
 

@@ -13,8 +13,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.gates import GateView
-from redrive.ledger.verify import verify
 from tests.contract.fair_support import JOB, LEASE, Line
 from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, SECOND, START, Desk, opened, place
 
@@ -23,8 +21,11 @@ from redrive.domain.gates import Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.ports import Wants
 from redrive.domain.units import MINUTE
 from redrive.errors import Conflict, InvalidInput, NotFound
-from redrive.ledger import gates, registry
+from redrive.ledger.integrity.verify import verify
+from redrive.ledger.limits import gates
+from redrive.ledger.limits.gates import GateView
 from redrive.ledger.opening import open_ledger
+from redrive.ledger.tables import destinations as registry
 from redrive.operations.limits import Limits
 
 ALL = Gate(GateKind.ALL)

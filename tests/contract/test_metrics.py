@@ -10,10 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.purge import purge
-from redrive.ledger.retention import RetentionRules
-from redrive.ledger.status import status
-from redrive.recovery.survey import Selection
 from tests.contract.reads_support import (
     BUSY,
     LEDGERS,
@@ -36,11 +32,17 @@ from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.domain.worker_report import TenantTally, WorkerReport
 from redrive.errors import PayloadTooLarge
 from redrive.insight.metrics import exposition
-from redrive.ledger import counters, gauges, registry, schedules
 from redrive.ledger.base import Accept
+from redrive.ledger.maintenance.purge import purge
+from redrive.ledger.stats import gauges
+from redrive.ledger.stats.status import status
+from redrive.ledger.tables import counters, schedules
+from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables.retention import RetentionRules
 from redrive.operations.limits import Limits
 from redrive.operations.pausing import Pausing
 from redrive.recovery.plans import Pacing, Plans
+from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 from redrive.worker.counts import Counts
 

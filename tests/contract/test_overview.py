@@ -6,8 +6,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from redrive.ledger.registry import DestinationRow
-from redrive.operations.desk import Operations
 from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, UNSURE, Desk, opened, place
 
 from redrive.domain.gates import Gate, GateKind
@@ -15,8 +13,10 @@ from redrive.domain.identity import to_text
 from redrive.domain.units import HOUR, SECOND
 from redrive.insight.overview import Overview
 from redrive.insight.situation import Cause, Does, Situation
-from redrive.ledger import registry
 from redrive.ledger.records import Count
+from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables.destinations import DestinationRow
+from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
 
 MINUTE = 60 * SECOND
@@ -127,7 +127,7 @@ def test_what_a_destination_answered_is_told_though_its_newest_deliveries_wait(d
 def test_what_waits_of_a_tenant_is_counted_however_much_others_have(
     desk: Desk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.ledger.load.LOOKED", 5)
+    monkeypatch.setattr("redrive.ledger.stats.load.LOOKED", 5)
 
     def acme() -> tuple[Count, Count, list[tuple[str, int, int, bool]]]:
         found = look(desk, "acme")

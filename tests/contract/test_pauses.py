@@ -12,9 +12,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.gate_upkeep import clean_up
-from redrive.ledger.status import status
-from redrive.ledger.verify import verify
 from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, START, Desk, place
 
 from redrive.domain.delivery import Disposition, Hold
@@ -23,9 +20,14 @@ from redrive.domain.policy import Jitter, Policy
 from redrive.domain.ports import Wants
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, InvalidInput, NotFound
-from redrive.ledger import pauses, registry, timeline
+from redrive.ledger.integrity.verify import verify
+from redrive.ledger.limits import pauses
+from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.opening import open_ledger
+from redrive.ledger.queries import timeline
 from redrive.ledger.records import PauseView, TimelineEntry
+from redrive.ledger.stats.status import status
+from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 from redrive.operations.pausing import Pausing
 

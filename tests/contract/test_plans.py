@@ -10,10 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.audit import append_audit
-from redrive.ledger.filters import DeadFilter
-from redrive.operations.desk import Operations
-from redrive.recovery.survey import Selection
 from tests.contract.reads_support import LEDGERS, POLICY, REFUSED, SEEN, UNSURE, Desk, opened, place
 from tests.contract.redrive_support import FAST, bury, of, printed, released, stepped
 
@@ -26,10 +22,14 @@ from redrive.domain.release import State
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.insight.why import Insight
+from redrive.ledger.queries.filters import DeadFilter
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.audit import append_audit
+from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
 from redrive.recovery.access import sees_redrive
 from redrive.recovery.plans import Difference, Plans
+from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 from redrive.webhooks.probe import TESTED
 

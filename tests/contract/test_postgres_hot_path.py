@@ -12,7 +12,6 @@ from typing import Any
 
 import psycopg
 import pytest
-from redrive.ledger.postgres.orders import PendingOrder
 from tests.contract.harness import JOB, LEASE, RETRYABLE, work
 from tests.contract.reads_support import Desk
 from tests.services.threads import no_new_threads
@@ -27,6 +26,7 @@ from redrive.errors import LedgerBusy
 from redrive.ledger.base import Accept
 from redrive.ledger.opening import create
 from redrive.ledger.postgres import accept
+from redrive.ledger.postgres.batch_writer import PendingOrder
 from redrive.ledger.postgres.coalesce import Coalescer
 from redrive.ledger.postgres.connect import PostgresUrl, connect
 from redrive.ledger.postgres.ledger import PostgresLedger

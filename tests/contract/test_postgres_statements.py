@@ -15,16 +15,16 @@ from typing import Any
 
 import psycopg
 import pytest
-from redrive.ledger.filters import DeadFilter, DeliveryFilter
-from redrive.ledger.lookup import delivery_statement
-from redrive.ledger.schema import compiled
-from redrive.ledger.search import count_statement, dead_statement
 from tests.contract.reads_support import START, Desk
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.ledger.postgres.statements import text_of
 from redrive.ledger.postgres.tx import PsycopgTx
+from redrive.ledger.queries.builder import delivery_statement
+from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.schema import compiled
+from redrive.ledger.queries.search import count_statement, dead_statement
 from redrive.ledger.statements import Named, texts
 
 PREPARABLE = re.compile(r"(SELECT|INSERT|UPDATE|DELETE|WITH)\b")

@@ -14,10 +14,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.schema import compiled
-from redrive.ledger.search import DeadFilter, DeliveryFilter
-from redrive.ledger.verify import repair_clock
-from redrive.operations.desk import Operations
 from tests.contract.reads_support import (
     BUSY,
     LEDGERS,
@@ -39,7 +35,11 @@ from redrive.domain.identity import delivery_id, from_text, to_text
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.units import HOUR, SECOND
 from redrive.errors import InvalidInput, NotFound
-from redrive.ledger import lookup, search, status, timeline
+from redrive.ledger.integrity.verify import repair_clock
+from redrive.ledger.queries import builder as lookup
+from redrive.ledger.queries import search, timeline
+from redrive.ledger.queries.schema import compiled
+from redrive.ledger.queries.search import DeadFilter, DeliveryFilter
 from redrive.ledger.records import (
     Count,
     DeadLetterView,
@@ -51,6 +51,8 @@ from redrive.ledger.records import (
 )
 from redrive.ledger.sqlite.statements import sql as sqlite_text
 from redrive.ledger.statements import sql
+from redrive.ledger.stats import status
+from redrive.operations.operator_api import Operations
 
 T0 = "2027-01-15T08:00:00.000000Z"
 
@@ -946,11 +948,11 @@ def test_live_work_is_counted_by_its_indexes(desk: Desk, name: str) -> None:
 def test_sqlalchemy_is_loaded_by_searches_only() -> None:
     script = (
         "import sys\n"
-        "import redrive.ledger.sqlite.ledger, redrive.ledger.timeline, redrive.ledger.status\n"
+        "import redrive.ledger.sqlite.ledger, redrive.ledger.queries.timeline, redrive.ledger.stats.status\n"
         "import redrive.ledger.postgres.ledger\n"
-        "import redrive.ledger.verify, redrive.ledger.audit, redrive.ledger.records\n"
+        "import redrive.ledger.integrity.verify, redrive.ledger.tables.audit, redrive.ledger.records\n"
         "assert 'sqlalchemy' not in sys.modules\n"
-        "import redrive.ledger.search\n"
+        "import redrive.ledger.queries.search\n"
         "assert 'sqlalchemy' in sys.modules\n"
     )
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, timeout=60, check=False)

@@ -12,12 +12,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.filters import DeadFilter, DeliveryFilter
-from redrive.ledger.purge import purge
-from redrive.ledger.query_plans import steady
-from redrive.ledger.retention import RetentionRules
-from redrive.operations.desk import Operations
-from redrive.recovery.survey import Selection
 from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, UNSURE, Desk, opened, place
 from tests.contract.redrive_support import FAST, attempt_all, bury, of, printed, released, sound, stepped
 from tests.services import python
@@ -32,10 +26,15 @@ from redrive.domain.release import State
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
 from redrive.insight.why import Insight
-from redrive.ledger.statements import bare, sql, texts
+from redrive.ledger.maintenance.purge import purge
+from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.statements import bare, sql, steady, texts
+from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Tx, int_array
+from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
 from redrive.recovery.plans import Item, Pacing, Plans
+from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 
 ROOT = Path(__file__).parents[2]

@@ -7,9 +7,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from redrive.ledger.filters import DeliveryFilter
-from redrive.operations.desk import Operations
-from redrive.recovery.survey import Selection
 from tests.contract.reads_support import LEDGERS, OK, REFUSED, Desk, opened, place
 from tests.contract.redrive_support import attempt_all, bury, of, released, sound, stepped
 
@@ -18,11 +15,14 @@ from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.identity import to_text
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import HOUR, SECOND
+from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.operations import history
 from redrive.operations.history import MOST, History
 from redrive.operations.limits import Limits
+from redrive.operations.operator_api import Operations
 from redrive.operations.pausing import Pausing
 from redrive.recovery.plans import Pacing, Plans
+from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 
 JOB = Gate(GateKind.HANDLER, "job")

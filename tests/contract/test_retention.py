@@ -17,28 +17,29 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.purge import purge
-from redrive.ledger.repair import repair_clock
-from redrive.ledger.retention import Purged, RetentionRules
-from redrive.ledger.verify import verify
-from redrive.operations.desk import Operations
 from tests.contract.harness import NO_OP
 from tests.contract.reads_support import BUSY, LEDGERS, OK, REFUSED, SEEN, UNSURE, Churn, Desk, opened, place
 from tests.services import python
 
-from redrive import Redrive, background
+from redrive import Redrive
 from redrive.domain.delivery import Decided
 from redrive.domain.identity import to_text
 from redrive.domain.policy import Policy
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import ConfigError, InvalidInput, NotFound, RedriveError
-from redrive.ledger import purge as purging
-from redrive.ledger import retention
 from redrive.ledger.base import Accept
-from redrive.ledger.maintenance import take_turn
+from redrive.ledger.integrity.clock_repair import repair_clock
+from redrive.ledger.integrity.verify import verify
+from redrive.ledger.maintenance import purge as purging
+from redrive.ledger.maintenance.election import take_turn
+from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.opening import create, open_ledger
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import retention
+from redrive.ledger.tables.retention import Purged, RetentionRules
+from redrive.operations.operator_api import Operations
+from redrive.runtime import periodic as background
 
 ROOT = Path(__file__).parents[2]
 RELEASE_0_1_0 = ROOT / "tests" / "compatibility" / "0.1.0" / "sqlite.sql"
@@ -475,7 +476,7 @@ def test_a_run_that_is_killed_leaves_a_whole_ledger_and_the_next_one_finishes(de
 import os, signal
 from redrive.ledger import purge as page
 from redrive.ledger.opening import open_ledger
-from redrive.ledger.retention import RetentionRules
+from redrive.ledger.tables.retention import RetentionRules
 def die(*arguments):
     os.kill(os.getpid(), signal.SIGKILL)
 if {where == "within"}:

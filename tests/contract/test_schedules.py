@@ -12,11 +12,6 @@ from itertools import takewhile
 from typing import Any
 
 import pytest
-from redrive.ledger.purge import purge
-from redrive.ledger.repair import repair_clock
-from redrive.ledger.retention import RetentionRules
-from redrive.ledger.schedules import next_at
-from redrive.ledger.verify import verify
 from tests.contract.reads_support import LEDGERS, OK, POLICY, REFUSED, Desk, place
 
 from redrive.domain.actor import Actor, Role
@@ -26,9 +21,14 @@ from redrive.domain.identity import to_text
 from redrive.domain.schedule import Schedule, instant
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, EnvironmentMismatch, Forbidden, InvalidInput, NotFound
-from redrive.ledger import gauges
+from redrive.ledger.integrity.clock_repair import repair_clock
+from redrive.ledger.integrity.verify import verify
+from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.statements import texts
+from redrive.ledger.stats import gauges
+from redrive.ledger.tables.retention import RetentionRules
+from redrive.ledger.tables.schedules import next_at
 from redrive.operations.pausing import Pausing
 from redrive.scheduling.definition import build
 from redrive.scheduling.scheduler import Scheduler

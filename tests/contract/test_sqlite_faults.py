@@ -33,7 +33,7 @@ from redrive.domain.delivery import Closed, Enqueued, NewDelivery
 from redrive.domain.ports import Wants
 from redrive.domain.units import DAY, SECOND
 from redrive.errors import LedgerFull
-from redrive.ledger import reap as reaps
+from redrive.ledger.lifecycle import reap as reaps
 from redrive.ledger.sqlite import close as closes
 from redrive.ledger.sqlite import enqueue
 from redrive.ledger.sqlite import reserve as reserves

@@ -18,8 +18,6 @@ from typing import Any
 
 import psycopg
 import pytest
-from redrive.ledger.audit import GENESIS, append_audit, audit_digest
-from redrive.ledger.verify import Report, repair_clock, verify
 from tests.contract.reads_support import (
     BUSY,
     LEDGERS,
@@ -40,11 +38,13 @@ from tests.contract.redrive_support import bury, released, stepped
 from redrive.domain.gates import Gate, GateKind, Rate
 from redrive.domain.units import HOUR, MINUTE, SECOND
 from redrive.errors import Conflict, InvalidInput, LedgerCorrupt
-from redrive.ledger import gates
-from redrive.ledger import verify as page
-from redrive.ledger.maintenance import take_turn
+from redrive.ledger.integrity import verify as page
+from redrive.ledger.integrity.verify import Report, repair_clock, verify
+from redrive.ledger.limits import gates
+from redrive.ledger.maintenance.election import take_turn
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.statements import sql
+from redrive.ledger.tables.audit import GENESIS, append_audit, audit_digest
 from redrive.operations.limits import Limits
 from redrive.recovery.plans import Pacing
 

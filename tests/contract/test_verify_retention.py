@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from redrive.ledger.entries import Facts
-from redrive.ledger.verify import Report, verify
 from tests.contract.reads_support import LEDGERS, OK, REFUSED, SEEN, Desk, opened, place
 
 from redrive.domain.units import DAY
+from redrive.ledger.integrity.verify import Report, verify
+from redrive.ledger.tables.history import Facts
 from redrive.ledger.tx import Tx
 
 TABLES = ("delivery", "delivery_state", "attempt", "generation", "transition", "repeat", "repeat_count")

@@ -9,8 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.figures import Figures
-from redrive.ledger.load import Load, Meter
 from tests.contract.reads_support import (
     BUSY,
     LEDGERS,
@@ -33,8 +31,12 @@ from redrive.errors import InvalidInput, NotFound
 from redrive.insight import capacity
 from redrive.insight.reasons import relative
 from redrive.insight.why import Because, Insight
-from redrive.ledger import fleet, gates, registry, status
+from redrive.ledger.limits import gates
 from redrive.ledger.records import NONE, Count
+from redrive.ledger.stats import fleet, status
+from redrive.ledger.stats.fairness import Figures
+from redrive.ledger.stats.load import Load, Meter
+from redrive.ledger.tables import destinations as registry
 
 MINUTE = 60 * SECOND
 ALL = Gate(GateKind.ALL)
@@ -497,7 +499,7 @@ def test_a_credential_scope_is_told_of_all_its_destinations(desk: Desk) -> None:
 
 
 def test_beyond_what_is_looked_at_counts_are_lower_bounds(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redrive.ledger.load.LOOKED", 5)
+    monkeypatch.setattr("redrive.ledger.stats.load.LOOKED", 5)
     for n in range(8):
         desk.enqueue(f"w{n}", tenant="whale")
     delivery = one(desk, "k", tenant="small")
@@ -577,7 +579,7 @@ def test_what_slept_or_is_to_be_attempted_alone_is_kept_back_too(desk: Desk) -> 
 def test_what_is_beyond_a_look_counts_as_due_unless_everything_is_paused(
     desk: Desk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.ledger.gated_work.FLOWS", 3)
+    monkeypatch.setattr("redrive.ledger.stats.throttled.FLOWS", 3)
     for n in range(5):
         desk.enqueue(f"k{n}", destination=f"d{n}")
     pause(desk, ACME, None)
@@ -745,7 +747,7 @@ def test_when_it_drains_is_told_only_of_what_the_load_is_of(desk: Desk) -> None:
 
 
 def test_many_arrivals_are_measured_over_less_time(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("redrive.ledger.load.ARRIVALS", 25)
+    monkeypatch.setattr("redrive.ledger.stats.load.ARRIVALS", 25)
     arrive(desk, 5, 12)
     for where in (ALL, ACME, DEST, JOB):
         assert load(desk, where).arrivals_per_second == pytest.approx(0.2, rel=0.01), where

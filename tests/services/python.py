@@ -47,17 +47,17 @@ OWN: Final = (
     "redrive.cli.output",
     "redrive.cli.values",
     "redrive.insight.overview",
-    "redrive.ledger.timeline",
-    "redrive.operations.desk",
+    "redrive.ledger.queries.timeline",
+    "redrive.operations.operator_api",
     "redrive.recovery.plans",
     "redrive.scheduling.scheduler",
     "redrive.webhooks.catalog",
     "redrive.webhooks.sender",
     "redrive.worker.jobs",
-    "redrive.worker.solo",
+    "redrive.runtime.isolation",
 )
 """Modules of redrive, and others come with them."""
-_KEEPING: Final = ("redrive.failpoint", "redrive.fork")
+_KEEPING: Final = ("redrive.process.failpoint", "redrive.process.fork")
 """Modules that keep something of the process that loads them. Whatever needs them is left to the program."""
 _MOST: Final = 128 * 1024
 """Bytes that one request may have."""

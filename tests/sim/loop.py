@@ -17,10 +17,10 @@ from contextlib import contextmanager
 from typing import Any, TypeVar
 
 import pytest
-from redrive.ledger.postgres.look import LOOK_S
 
 from redrive import Redrive
 from redrive.ledger.postgres.ledger import PostgresLedger
+from redrive.ledger.postgres.polling import LOOK_S
 from redrive.ledger.sqlite.ledger import SqliteLedger
 
 T = TypeVar("T")

@@ -16,13 +16,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.gates import GateView
 from tests.sim.loop import VirtualLoop, open_app, run, virtual_time
 
 from redrive import Permanent, Policy, Redrive, Retry
 from redrive.app import JobSpec
 from redrive.domain.gates import Gate, GateKind
-from redrive.ledger import gates
+from redrive.ledger.limits import gates
+from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import AttemptView
 from redrive.worker.settings import WorkerSettings
 

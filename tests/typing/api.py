@@ -10,7 +10,6 @@ from typing import assert_type
 from uuid import UUID
 
 import sqlalchemy as sa
-from redrive.recovery.survey import Selection
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
 from sqlalchemy.orm import Session
 
@@ -50,6 +49,7 @@ from redrive import (
 from redrive.client import Client
 from redrive.ledger.records import AttemptView, DeliveryView
 from redrive.receiver import DUPLICATE, Inbox, Message
+from redrive.recovery.preview import Selection
 from redrive.webhooks.signing import SignatureInvalid, verify
 
 assert_type(__version__, str)

@@ -14,7 +14,7 @@ from typing import Final
 
 from tests.unit.sender.test_protocol import Rig
 
-from redrive.config import load
+from redrive.config.settings import load
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.gates import Rate
 from redrive.domain.identity import delivery_id, from_text

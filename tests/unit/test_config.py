@@ -10,16 +10,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from redrive.ledger.retention import RetentionRules
-from redrive.limits import told
 
 from redrive.cleanup.options import _READERS as READERS
-from redrive.config import DEFAULT, NAMES, Settings, default_actor, env_of, flag_of, load
+from redrive.config.limits import told
+from redrive.config.settings import DEFAULT, NAMES, Settings, default_actor, env_of, flag_of, load
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.units import DAY
 from redrive.errors import ConfigError
+from redrive.ledger.tables.retention import RetentionRules
 from redrive.webhooks.guard import AddressPolicy
 from redrive.worker.settings import WorkerSettings
 

@@ -6,9 +6,10 @@ import threading
 import time
 
 import pytest
-from redrive.console.late import Late
-from redrive.daemon import DaemonExecutor
 from tests.services.threads import no_new_threads
+
+from redrive.console.background_queries import Late
+from redrive.process.threads import DaemonExecutor
 
 NO_THREAD = "can't start new thread"
 

@@ -6,9 +6,9 @@ import json
 from pathlib import Path
 
 import pytest
-from redrive.api.table import routes
 
 from redrive.api.openapi import openapi, text
+from redrive.api.router import routes
 
 FILE = Path(__file__).parents[2] / "docs" / "openapi.json"
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from redrive.worker.quiet import PAUSE_S, Quiet, SoloTurns
 
 from redrive.domain.ports import Claimed
+from redrive.worker.exclusive import PAUSE_S, Quiet, SoloTurns
 
 
 class Time:

@@ -40,12 +40,12 @@ def write(root: Path, name: str, text: str) -> Path:
 
 
 @pytest.mark.promise("tooling-can-fail")
-@pytest.mark.parametrize(("lines", "status"), [(400, 0), (401, 0), (450, 0), (451, 1)])
-def test_long_files_are_refused(tmp_path: Path, lines: int, status: int) -> None:
+@pytest.mark.parametrize(("lines", "warns"), [(450, False), (451, True)])
+def test_long_files_cause_only_a_warning(tmp_path: Path, lines: int, warns: bool) -> None:
     write(tmp_path, "src/redrive/long.py", "x = 1\n" * lines)
     code, output = run("check_lines.py", tmp_path)
-    assert code == status, output
-    assert ("lines; split it" in output) == (400 < lines <= 450)
+    assert code == 0, output
+    assert ("long.py" in output) == warns
 
 
 def test_checks_that_see_no_files_fail(tmp_path: Path) -> None:

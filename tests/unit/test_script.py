@@ -8,7 +8,7 @@ from types import ModuleType
 
 import pytest
 
-from redrive.worker import script
+from redrive.runtime import main_guard as script
 
 GUARD = 'if __name__ == "__main__":\n    app.run()\n'
 HARMLESS = [

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from redrive import BreakerRules, ConfigError, Context, InvalidInput, Redrive, WorkerSettings
-from redrive.config import load
+from redrive.config.settings import load
 
 
 @pytest.mark.promise("policy-times")

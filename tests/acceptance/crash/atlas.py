@@ -7,11 +7,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from redrive.failpoint import NAMES
 from tests.acceptance.crash.conftest import databases
 from tests.acceptance.crash.rig import ROOT
 from tests.acceptance.crash.story import JOB, RUNS, WEBHOOK, Stories, Story, tell_all
 from tests.services.postgres import PostgresServer
+
+from redrive.process.failpoint import NAMES
 
 PAGE: Final = ROOT / "docs" / "crash-atlas.md"
 

@@ -14,7 +14,6 @@ from typing import Any, Final, Self
 
 import psycopg
 from psycopg.rows import dict_row
-from redrive.ledger.verify import verify
 from tests.acceptance.crash.scenario import (
     ANSWERS,
     LEDGER_VARIABLE,
@@ -28,6 +27,7 @@ from tests.acceptance.crash.scenario import (
 from tests.services import python
 
 from redrive.domain.identity import to_text
+from redrive.ledger.integrity.verify import verify
 from redrive.ledger.opening import open_ledger
 from redrive.ledger.postgres.connect import PostgresUrl
 from redrive.testing.checker import Report, check

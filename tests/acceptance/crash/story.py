@@ -9,10 +9,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from redrive.failpoint import NAMES
 from tests.acceptance.crash.rig import KILLED, Rig, receiver
 from tests.acceptance.crash.scenario import CLOSES_IN, Scenario
 
+from redrive.process.failpoint import NAMES
 from redrive.testing.receiver import Receiver
 
 AT_A_TIME: Final = 3

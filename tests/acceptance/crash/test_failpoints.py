@@ -8,13 +8,13 @@ from functools import cache
 from pathlib import Path
 
 import pytest
-from redrive.failpoint import NAMES
 from tests.acceptance.crash.atlas import PAGE, WHERE, render, structure
 from tests.acceptance.crash.conftest import POSTGRES_IN_FULL, MakeRig, NewLedger, databases
 from tests.acceptance.crash.rig import KILLED, Rig, receiver
 from tests.acceptance.crash.scenario import Scenario
 from tests.acceptance.crash.story import JOB, RUNS, WEBHOOK, Stories, Story, tell_all
 
+from redrive.process.failpoint import NAMES
 from redrive.testing.receiver import Receiver
 
 MOST_PASSES = 200

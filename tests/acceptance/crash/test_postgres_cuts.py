@@ -270,7 +270,7 @@ def test_enqueueing(cut: Cut, when: When) -> None:
 def test_a_job_without_a_key_whose_answer_was_lost_is_not_to_be_sent_again(
     cut: Cut, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.ledger.postgres.orders.PATIENCE_S", 0.0)
+    monkeypatch.setattr("redrive.ledger.postgres.batch_writer.PATIENCE_S", 0.0)
     ada = Person(Api(cut.app), cut.app.tokens.create("ada", Role.OPERATOR)[0])
     for identity, code in (({"unique": True}, "maybe_done"), ({"key": "mine"}, "ledger_unavailable")):
         fault = cut.at("after", "accept_2")

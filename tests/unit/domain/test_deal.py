@@ -7,7 +7,8 @@ from collections import Counter
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from redrive.domain.deal import dealt
+
+from redrive.domain.round_robin import dealt
 
 WEIGHTS = st.dictionaries(st.integers(0, 9), st.integers(1, 5), min_size=1, max_size=6)
 COUNTS = st.lists(st.integers(0, 40), min_size=1, max_size=12)
