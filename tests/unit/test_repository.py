@@ -453,12 +453,6 @@ def pyproject() -> dict[str, dict[str, object]]:
     return tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 
 
-def test_the_changelog_begins_with_this_version() -> None:
-    text = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
-    versions = re.findall(r"^## \[(\d[^\]]*)\] - \d{4}-\d\d-\d\d$", text, re.MULTILINE)
-    assert versions[0] == pyproject()["project"]["version"]
-
-
 def test_every_dependency_has_a_reason() -> None:
     project, groups = pyproject()["project"], pyproject()["dependency-groups"]
     requirements = [*project["dependencies"], *groups["dev"], *groups["bench"][1:]]  # type: ignore[misc]
@@ -560,11 +554,3 @@ def test_an_interpreter_that_does_not_run_is_not_present(tmp_path: Path, monkeyp
     assert pythons.probe(shim, version) is None
     assert pythons.probe(Path(sys.executable), "2.7") is None
     assert pythons.probe(Path(sys.executable), version) is not None
-
-
-def test_every_released_version_has_its_commit_on_record() -> None:
-    root = Path(__file__).parents[2]
-    released = tomllib.loads((root / "releases.toml").read_text())["release"]
-    versions = re.findall(r"^## \[(\d[^\]]*)\] - (\S+)$", (root / "CHANGELOG.md").read_text(), re.MULTILINE)
-    assert [(one["version"], one["date"]) for one in released] == versions[::-1]
-    assert all(re.fullmatch(r"[0-9a-f]{40}", one["commit"]) for one in released)

@@ -1,0 +1,52 @@
+"""Only a release commit has a release version, so pip treats every later build as an upgrade."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import tomllib
+from pathlib import Path
+
+from packaging.version import Version
+
+from redrive import __version__
+from redrive.ledger.migrate import is_older
+
+ROOT = Path(__file__).parents[2]
+RELEASES = tomllib.loads((ROOT / "releases.toml").read_text(encoding="utf-8"))["release"]
+
+
+def version_at(commit: str) -> str:
+    text = subprocess.check_output(["git", "show", f"{commit}:pyproject.toml"], cwd=ROOT, text=True)
+    return str(tomllib.loads(text)["project"]["version"])
+
+
+def test_the_package_and_its_metadata_have_the_same_version() -> None:
+    assert tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]["version"] == __version__
+
+
+def test_the_version_is_newer_than_every_recorded_release() -> None:
+    for release in RELEASES:
+        assert Version(release["version"]) < Version(__version__), "set the next development version, X.Y.0.dev0"
+        assert is_older(release["version"], __version__)
+        assert not is_older(__version__, release["version"]), "released workers cannot parse this version"
+
+
+def test_a_release_version_lasts_for_one_commit() -> None:
+    assert Version(__version__).is_devrelease or version_at("HEAD^") != __version__, (
+        f"{__version__} is released: add it to releases.toml and set the next development version"
+    )
+
+
+def test_the_changelog_lists_exactly_the_releases() -> None:
+    changelog = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
+    headings = re.findall(r"^## \[(\d[^\]]*)\] - (\d{4}-\d\d-\d\d)$", changelog, re.MULTILINE)
+    if not Version(__version__).is_devrelease:  # A release commit cannot record its own hash.
+        assert headings.pop(0)[0] == __version__
+    assert headings[::-1] == [(release["version"], release["date"]) for release in RELEASES]
+
+
+def test_each_recorded_commit_has_the_version_of_its_release() -> None:
+    for release in RELEASES:
+        assert re.fullmatch(r"[0-9a-f]{40}", release["commit"])
+        assert version_at(release["commit"]) == release["version"]
