@@ -10,6 +10,7 @@ import struct
 import sys
 import threading
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +28,7 @@ from redrive.ledger import migrate as rules
 from redrive.ledger.migrate import Migration
 from redrive.ledger.postgres import migrate as postgres_migrate
 from redrive.ledger.postgres.connect import PostgresUrl, translate
+from redrive.ledger.postgres.transact import Transactions
 
 PASSWORD = "hunter2"
 ALL = postgres_migrate.migrations()
@@ -329,7 +331,8 @@ def test_check_sees_a_pooler_that_shares_sessions(ledger: str, postgres: Postgre
     ok("init")
     database = ledger.rpartition("/")[2]
     with PgBouncer.start(postgres) as pooler:
-        trusting = found("--ledger", pooler.url(database, notify="on"))["pooler"]
+        assert found("--ledger", pooler.url(database))["pooler"]["state"] == "ok"
+        trusting = found("--ledger", pooler.url(database, pooled="off"))["pooler"]
         assert (trusting["state"], trusting["value"]) == ("failed", "one session per transaction")
         assert "add pooled=on" in trusting["advice"]
         deaf = found("--ledger", pooler.url(database, pooled="on", notify="on"))["pooler"]
@@ -342,16 +345,19 @@ def test_check_sees_a_pooler_that_shares_sessions(ledger: str, postgres: Postgre
 
 @pytest.mark.promise("postgres-settings-hold")
 @pytest.mark.parametrize("settings", [{}, {"ignore_startup_parameters": "options"}], ids=["refuses", "drops"])
-def test_a_pooler_that_keeps_our_settings_from_the_server_is_named(
-    ledger: str, postgres: PostgresServer, settings: dict[str, str]
-) -> None:
+def test_pooled_mode_is_selected_automatically(ledger: str, postgres: PostgresServer, settings: dict[str, str]) -> None:
     """As RDS Proxy and Neon do. Without its settings a session would wait for a lock for ever."""
     ok("init")
     with PgBouncer.start(postgres, settings=settings) as pooler:
         database = ledger.rpartition("/")[2]
-        error = run("status", "--ledger", pooler.url(database), "-o", "json").error
-        assert "is behind a pooler, which does not pass on the settings" in error["message"]
-        assert error["hint"] == "add pooled=on to the ledger URL"
+        ok("init", "--ledger", pooler.url(database, schema="detected"))
+        ok("status", "--ledger", pooler.url(database, schema="detected"))
+        transactions = Transactions(PostgresUrl.parse(pooler.url(database)), None)
+        with closing(transactions), transactions.connection() as conn:
+            timeout = transactions.statement(conn, "test", lambda _: conn.execute("SHOW lock_timeout").fetchone())
+            assert (timeout, transactions.url.notify) == (("10s",), False)
+            assert conn.execute("SHOW lock_timeout").fetchone() == ("0",)
+        assert run("status", "--ledger", pooler.url(database, pooled="off"), "-o", "json").error["code"] == "config"
         ok("status", "--ledger", pooler.url(database, pooled="on"))
 
 
@@ -382,11 +388,15 @@ def test_each_poolers_refusal_is_understood(refusal: str) -> None:
         threading.Thread(target=server.serve_forever, args=(0.02,)).start()
         try:
             ran = run(
-                "status", "--ledger", f"postgresql://shop@127.0.0.1:{server.server_address[1]}/shop", "-o", "json"
+                "status",
+                "--ledger",
+                f"postgresql://shop@127.0.0.1:{server.server_address[1]}/shop?pooled=off",
+                "-o",
+                "json",
             )
         finally:
             server.shutdown()
-    assert (ran.code, ran.error["hint"]) == (2, "add pooled=on to the ledger URL")
+    assert (ran.code, ran.error["code"]) == (2, "config")
 
 
 @pytest.mark.promise("postgres-check")

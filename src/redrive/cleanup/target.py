@@ -19,7 +19,7 @@ from redrive.cleanup.policy import LOCK_MS, STATEMENT_MS, RetentionPolicy
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import check_installed, statement
 from redrive.errors import ConfigError, RedriveError
-from redrive.ledger.opening import is_postgres, same
+from redrive.ledger.opening import begin_anew, is_postgres, same
 from redrive.process import fork
 
 PATIENT_MS: Final = 30_000
@@ -81,6 +81,23 @@ class Target:
         self._engine = _postgres(url) if is_postgres(url) else _sqlite(url, of_ledger=_is_file_of(url, ledger))
         self._rows: dict[RetentionPolicy, tuple[float, Rows]] = {}
         self._turn: AbstractContextManager[Any] = nullcontext() if is_postgres(url) else Turn()
+        self._url = url
+        fork.in_child(self, Target._after_fork)
+        if not is_postgres(url):
+            # A child would inherit SQLite's record of an idle connection's file locks, but not the locks.
+            fork.GATE.before_forks.add(self, lambda target: target._engine.pool.dispose())
+
+    def _after_fork(self) -> None:
+        """Abandon the parent's connections and locks."""
+        fork.leave(self._engine.pool)
+        self.close(inherited=True)
+        if is_postgres(self._url):
+            from redrive.ledger.postgres.connect import leave_to_parent
+
+            leave_to_parent()
+        else:
+            self._turn = Turn()
+            begin_anew(self._url)
 
     @contextmanager
     def writing(
@@ -172,6 +189,7 @@ class Targets:
 
     def of(self, policy: RetentionPolicy) -> Target:
         """The database of a policy's table."""
+        fork.check()
         url = self._url(policy)
         with fork.GATE, self._opening:
             if url not in self._open:
@@ -180,6 +198,7 @@ class Targets:
 
     def close(self) -> None:
         """Close every connection. They can be used again afterwards."""
+        fork.check()
         for target in self._open.values():
             target.close()
         self._open = {}
@@ -196,9 +215,6 @@ class Targets:
         return self._environ[name].strip()
 
     def _begin_anew(self) -> None:
-        for target in self._open.values():
-            target.close(inherited=True)
-        self._open = {}
         self._opening = threading.Lock()
 
 
@@ -216,13 +232,13 @@ def _is_file_of(url: str, ledger: str) -> bool:
 
 
 def _postgres(url: str) -> Engine:
-    from redrive.ledger.postgres.connect import PostgresUrl, driver
+    from redrive.ledger.postgres.connect import PostgresUrl, driver, track
 
     parsed, psycopg = PostgresUrl.parse(url), driver()
     return sa.create_engine(
         "postgresql+psycopg://",
         # Prepared statements would be lost behind a pooler.
-        creator=lambda: psycopg.connect(parsed.conninfo, prepare_threshold=None),
+        creator=lambda: track(psycopg.connect(parsed.conninfo, prepare_threshold=None)),
         isolation_level="READ COMMITTED",
         max_overflow=-1,
         hide_parameters=True,

@@ -13,7 +13,7 @@ import select
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
 from redrive.errors import LedgerError
@@ -26,6 +26,10 @@ _BEGINNING_MS: Final = 1000
 """Milliseconds that a parent waits for its child to begin."""
 _left: list[object] = []
 _process = os.getpid()
+
+
+class _Socket(Protocol):
+    def fileno(self) -> int: ...
 
 
 class _Methods:
@@ -136,6 +140,17 @@ _in_child: Final = _Methods()
 def in_child(owner: T, begin_anew: Callable[[T], None]) -> None:
     """Call ``begin_anew(owner)`` in each forked child, before anything else, for as long as the owner lives."""
     _in_child.add(owner, begin_anew)
+
+
+def detach(sock: _Socket) -> None:
+    """Disconnect a forked child from an inherited socket, without affecting the parent or the peer.
+
+    The descriptor is redirected to ``/dev/null`` rather than closed, because its owner will close that number later.
+    """
+    if sock.fileno() >= 0:
+        null = os.open(os.devnull, os.O_RDWR)
+        os.dup2(null, sock.fileno(), inheritable=False)
+        os.close(null)
 
 
 def check() -> None:

@@ -102,6 +102,8 @@ def _pooler(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
         other.execute("ROLLBACK")
     if not shared:
         return checks.ok("pooler", "one session per client")
+    if url.detect_pooler:
+        connect(url).close()  # selects the mode that the application would use
     if url.pooled and not url.notify:
         return checks.ok("pooler", "one session per transaction")
     advice = "add pooled=on to the ledger's URL: nothing then relies on the session, and workers poll"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import logging
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -74,12 +74,16 @@ _RESERVED: Final = frozenset(_WORDS.split())
 """Words that name no schema unless they are quoted, and no statement quotes it."""
 _open: WeakSet[psycopg.Connection[Any]] = WeakSet()
 """Every connection of ours."""
+_log = logging.getLogger("redrive.ledger")
 _SWITCH: Final = {"on": True, "true": True, "1": True, "off": False, "false": False, "0": False}
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class PostgresUrl:
-    """A ledger on PostgreSQL. ``str()`` and ``repr()`` never show the password."""
+    """A ledger on PostgreSQL. ``str()`` and ``repr()`` never show the password.
+
+    :func:`connect` updates ``pooled`` and ``notify`` when it detects a pooler. The other fields never change.
+    """
 
     conninfo: str = field(repr=False)
     """What libpq is given."""
@@ -88,10 +92,12 @@ class PostgresUrl:
     place: str = field(repr=False)
     """Hosts, database and schema: URLs that agree in it name one ledger."""
     schema: str = "redrive"
-    notify: bool = True
+    notify: bool = field(default=True, hash=False)
     """Whether workers are woken by NOTIFY; without, they poll."""
-    pooled: bool = False
+    pooled: bool = field(default=False, hash=False)
     """Whether a transaction pooler may stand in between: nothing then relies on the session."""
+    detect_pooler: bool = True
+    """False if the URL sets ``pooled`` explicitly."""
 
     @classmethod
     def parse(cls, text: str) -> PostgresUrl:
@@ -149,7 +155,7 @@ class PostgresUrl:
         shown = "&".join(pair for pair in parts.query.split("&") if pair.partition("=")[0].lower() in _SHOWN)
         where = f"postgresql://{user}{'@' if user else ''}{hosts}{parts.path}{'?' if shown else ''}{shown}"
         place = f"{hosts.lower() or dict(rest).get('host', 'local')}/{database} {schema}"
-        return cls(conninfo, where, place, schema, notify, pooled)
+        return cls(conninfo, where, place, schema, notify, pooled, detect_pooler="pooled" not in own)
 
     def __str__(self) -> str:
         return self.where
@@ -184,11 +190,30 @@ def driver() -> Any:
 
 
 def connect(url: PostgresUrl, *, bare: bool = False) -> psycopg.Connection[Any]:
-    """A connection in autocommit mode. Prepared statements are left to the server's functions, for poolers' sake.
+    """Open a connection in autocommit mode, without client-side prepared statements.
 
-    What our sessions rely on goes along as startup options. A pooler that shares sessions refuses those, and so
-    a ledger that should say ``pooled=on`` leaves no settings behind. ``bare`` is as anybody would connect.
+    Session settings are sent as startup options, unless ``bare`` is set. If a pooler rejects or ignores them, ``url``
+    switches to pooled mode, in which each transaction applies the settings itself.
     """
+    try:
+        return _connect(url, bare=bare)
+    except _OptionsNotApplied:
+        if not url.detect_pooler and not url.pooled:
+            raise ConfigError(
+                f"ledger {url} sets pooled=off, but is behind a pooler that does not forward session settings",
+                param="ledger",
+                hint="remove pooled=off from the ledger URL, or connect to the server directly",
+            ) from None
+    url.pooled, url.notify = True, False
+    _log.info("ledger %s is behind a connection pooler: switching to pooled mode", url)
+    return _connect(url, bare=bare)
+
+
+class _OptionsNotApplied(Exception):
+    """A pooler rejected or ignored redrive's startup options."""
+
+
+def _connect(url: PostgresUrl, *, bare: bool) -> psycopg.Connection[Any]:
     module = driver()
     more = {}
     ours = not url.pooled and not bare
@@ -201,27 +226,24 @@ def connect(url: PostgresUrl, *, bare: bool = False) -> psycopg.Connection[Any]:
                 url.conninfo, autocommit=True, prepare_threshold=None, cursor_factory=module.RawCursor, **more
             )
         except module.OperationalError as exc:
-            if any(refusal in str(exc) for refusal in _REFUSALS):
-                raise _behind_a_pooler(url) from None
+            if ours and any(refusal in str(exc) for refusal in _REFUSALS):
+                raise _OptionsNotApplied from None
             raise
         try:
             if url.pooled:
                 conn.isolation_level = module.IsolationLevel.READ_COMMITTED
             if ours and conn.execute(text_of("session_settings", url.schema).dollar).fetchone() != _TAKEN:
-                raise _behind_a_pooler(url)
+                raise _OptionsNotApplied
         except BaseException:
             conn.close()
             raise
+    return track(conn)
+
+
+def track(conn: psycopg.Connection[Any]) -> psycopg.Connection[Any]:
+    """Register a connection for :func:`leave_to_parent`, and return it."""
     _open.add(conn)
     return conn
-
-
-def _behind_a_pooler(url: PostgresUrl) -> ConfigError:
-    return ConfigError(
-        f"ledger {url.where} is behind a pooler, which does not pass on the settings that a session begins with",
-        param="ledger",
-        hint="add pooled=on to the ledger URL",
-    )
 
 
 def leave_to_parent() -> None:
@@ -229,16 +251,14 @@ def leave_to_parent() -> None:
 
     A child that kept a socket open would keep the server from noticing that the parent is gone.
     """
-    nowhere = os.open(os.devnull, os.O_RDWR)
     for conn in list(_open):
         if conn.closed:
             continue
-        os.dup2(nowhere, conn.fileno(), inheritable=False)
+        fork.detach(conn)
         if conn.info.transaction_status.name == "IDLE":
             conn.close()
         else:
             fork.leave(conn)  # a thread was in the middle of something
-    os.close(nowhere)
     _open.clear()
 
 

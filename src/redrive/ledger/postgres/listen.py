@@ -46,6 +46,8 @@ class Listener:
         while not self._stop.is_set():
             try:
                 with connect(self._url) as conn:
+                    if not self._url.notify:  # this connection detected a pooler
+                        return
                     conn.execute(text_of("listen", self._url.schema).dollar)
                     failures = 0
                     self.connected = True

@@ -39,11 +39,14 @@ class Transactions:
     def __init__(self, url: PostgresUrl, clock: Callable[[], int] | None) -> None:
         self.url = url
         self._clock = clock
-        self._framed = url.pooled or clock is not None or failpoint.ARMED
-        """Whether even a single statement needs a transaction around it."""
         self.begin_anew()
         self._seen = (0, time.monotonic_ns())
         """Ledger time when it was last read, and this process's clock at that moment."""
+
+    @property
+    def _framed(self) -> bool:
+        """Whether even a single statement needs a transaction. Any reconnect may switch the URL to pooled mode."""
+        return self.url.pooled or self._clock is not None or failpoint.ARMED
 
     def begin_anew(self) -> None:
         """Forget the connections: in a forked child they are its parent's."""

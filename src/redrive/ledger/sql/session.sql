@@ -22,9 +22,11 @@ SELECT environment, {schema}.clock_us(), created_at FROM {schema}.ledger
 -- name: session_settings (postgres)
 -- A commit that returned is on the disk, whatever the database's default is; a stronger one stays. The rest of what a
 -- session of ours relies on are its startup options: two of them are returned, since a pooler may have dropped them.
+-- In that case the change is transaction-local, because other clients share the session.
 SELECT current_setting('lock_timeout'), current_setting('idle_in_transaction_session_timeout')
 FROM (SELECT set_config('synchronous_commit', CASE current_setting('synchronous_commit') WHEN 'off' THEN 'on'
-                        ELSE current_setting('synchronous_commit') END, false)) AS durable
+                        ELSE current_setting('synchronous_commit') END,
+                        current_setting('lock_timeout') <> '10s')) AS durable
 
 -- name: transaction_settings (postgres)
 -- The same for one transaction, where a pooler hands the session to others; and a test's time. $1 time or ''

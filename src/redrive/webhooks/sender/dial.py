@@ -19,6 +19,7 @@ import ssl
 from collections.abc import Callable
 from typing import Final
 
+from redrive.process import fork
 from redrive.webhooks.observation import Failure, Fault, Phase
 from redrive.webhooks.sender.pool import Pool, Pools
 from redrive.webhooks.sender.protocol import Connection
@@ -215,6 +216,7 @@ class Dialler:
     ) -> Connection:
         loop = asyncio.get_running_loop()
         connection = Connection(pools, pool, sock, secure=context is not None)
+        fork.in_child(connection, fork.detach)
         until = min(loop.time() + timeouts.tls, total_at)
         try:
             # From here on the socket is the transport's, which closes it on every path.

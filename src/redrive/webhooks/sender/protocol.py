@@ -49,6 +49,7 @@ class Connection(asyncio.Protocol):
     """
 
     __slots__ = (
+        "__weakref__",
         "_begun",
         "_body",
         "_body_size",
@@ -111,6 +112,13 @@ class Connection(asyncio.Protocol):
     def broken(self) -> str | None:
         """Why this connection must not carry a request: closed, or the peer spoke out of turn."""
         return self._broken
+
+    def fileno(self) -> int:
+        """Return the socket's file descriptor, or -1 if the connection is not open."""
+        if self._transport is None or self._transport.is_closing():
+            return -1
+        sock = self._transport.get_extra_info("socket")
+        return -1 if sock is None else int(sock.fileno())
 
     def readable(self) -> bool:
         """Whether bytes, an EOF or a reset wait in the kernel that the event loop has not seen yet."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+from redrive.process import fork
 from redrive.webhooks.observation import Failure, Fault, Observation, Phase
 from redrive.webhooks.sender.dial import Dialler
 from redrive.webhooks.sender.pool import Pools, Slot
@@ -41,6 +42,12 @@ class Sender:
         self._dialler = Dialler(resolver or SystemResolver())
         self._pools: Pools | None = None
         self._closed = False
+        fork.in_child(self, Sender._after_fork)
+
+    def _after_fork(self) -> None:
+        """Abandon the pools, which belong to the parent's event loop."""
+        fork.leave(self._pools)
+        self._pools = None
 
     @property
     def connections(self) -> int:
@@ -54,6 +61,7 @@ class Sender:
         its slot. Every deadline of
         ``request.timeouts`` holds, whatever the receiver does.
         """
+        fork.check()
         pools = self._pools
         if pools is None:
             pools = self._pools = self._make_pools()
