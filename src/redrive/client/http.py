@@ -1,27 +1,39 @@
-"""Requests to the API: kept connections, patience where the server asks for it, and errors as they were."""
+"""HTTP transport: retries idempotent requests, honours Retry-After, and maps error responses to exceptions."""
 
 from __future__ import annotations
 
-import http.client
 import json
+import ssl
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from http.client import responses
 from typing import Any, Final
 from urllib.parse import quote, urlencode, urlsplit
 
+from urllib3 import BaseHTTPResponse
+from urllib3.exceptions import HTTPError
+
 from redrive import errors
+from redrive.client.pool import Pool
 from redrive.domain.payload import canonical_json
 from redrive.errors import ConfigError, LedgerUnavailable, RedriveError, TooMuchWaiting
 
 BELOW: Final = "/api/v1"
-_IDLE_S: Final = 2.0
-"""A connection that was idle for longer is not used again: the server may be closing it."""
+_TRANSIENT: Final = frozenset({408, 429, 502, 503, 504, *range(520, 525)})
+"""Statuses that a proxy returns while the API is restarting or overloaded."""
+_PROXY_HINTS: Final[Mapping[int, str]] = {
+    401: "configure the proxy to forward the Authorization header without requiring its own credentials",
+    403: "check the proxy's access rules",
+    413: "send a smaller request, or raise the proxy's body size limit (client_max_body_size in nginx)",
+    429: "send fewer requests, or raise the proxy's rate limit",
+}
 _BY_STATUS: Final[Mapping[int, type[RedriveError]]] = {
     401: errors.Unauthenticated,
     403: errors.Forbidden,
     404: errors.NotFound,
     409: errors.Conflict,
     412: errors.Conflict,
+    413: errors.PayloadTooLarge,
     429: errors.TooMuchWaiting,
     503: errors.LedgerUnavailable,
 }
@@ -29,9 +41,7 @@ _BY_STATUS: Final[Mapping[int, type[RedriveError]]] = {
 
 
 class Http:
-    """Usable from any thread. ``timeout_s`` bounds each exchange; for ``patience_s`` seconds in all, what the server
-    refuses for now (429, 503) is asked again when it says so.
-    """
+    """Thread-safe and fork-safe. ``timeout_s`` bounds each socket operation, and ``patience_s`` all retries."""
 
     def __init__(self, url: str, token: str, timeout_s: float, patience_s: float) -> None:
         parts = urlsplit(url)
@@ -41,15 +51,10 @@ class Http:
         if not token.isascii() or not token.isprintable():
             raise ConfigError("the token holds a character that no token has", param="token")
         self.where = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
-        kind = http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
-        self._connect: Callable[[], http.client.HTTPConnection] = lambda: kind(
-            parts.hostname or "", parts.port, timeout=timeout_s
-        )
+        self._pool = Pool(self.where, timeout_s)
         self._below = parts.path.rstrip("/") + BELOW
         self._headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
         self._patience_s = patience_s
-        self._idle: list[tuple[http.client.HTTPConnection, float]] = []
-        """Connections that nobody uses now, and since when."""
 
     def get(self, path: str, **query: Any) -> Any:
         """What a GET answers. What is None is left out."""
@@ -72,54 +77,48 @@ class Http:
         return self._ask(method, quote(path), canonical_json(given), repeat=repeat)
 
     def close(self) -> None:
-        """Close the connections that nobody uses now."""
-        while self._idle:
-            self._idle.pop()[0].close()
+        """Close the idle connections. A later request opens a new one."""
+        self._pool.close()
 
     def _ask(self, method: str, path: str, body: bytes | None, *, repeat: bool) -> Any:
         end = time.monotonic() + self._patience_s
         while True:
             try:
-                status, after, answer = self._exchange(method, path, body)
-            except (OSError, http.client.HTTPException) as exc:
-                if not repeat or time.monotonic() >= end:
-                    what = type(exc).__name__ if not isinstance(exc, OSError) else exc.strerror or str(exc)
-                    raise LedgerUnavailable(f"{self.where} cannot be reached: {what}") from exc
+                response = self._pool.request(method, self._below + path, body, self._headers)
+            except HTTPError as exc:
+                cause = exc.__cause__ or next((arg for arg in exc.args if isinstance(arg, Exception)), exc)
+                if not repeat or isinstance(cause, ssl.SSLCertVerificationError) or time.monotonic() >= end:
+                    reason = cause.strerror or str(cause) if isinstance(cause, OSError) else type(cause).__name__
+                    raise LedgerUnavailable(f"{self.where} cannot be reached: {reason}") from exc
                 time.sleep(min(1.0, max(0.0, end - time.monotonic())))
                 continue
-            if status == 200:
-                return answer
-            if status not in (429, 503) or after is None or time.monotonic() + after > end:
-                raise _error(status, answer, after)
-            time.sleep(after)
+            status, document, delay = response.status, _document(response), _retry_after(response)
+            if status == 200 and document is not None:
+                return document
+            error = _api_error(status, document)
+            # Only the API can promise that a rejected request had no effect.
+            retry = status in (429, 503) if error else repeat and status in _TRANSIENT
+            error = error or _proxy_error(self.where, response)
+            if isinstance(error, TooMuchWaiting):
+                error.retry_after_s = delay
+            elif delay is None and status in _TRANSIENT and document is None:
+                delay = 1.0
+            if not retry or delay is None or time.monotonic() + delay > end:
+                raise error
+            time.sleep(max(delay, 0.1))
 
-    def _exchange(self, method: str, path: str, body: bytes | None) -> tuple[int, float | None, Any]:
-        """Status, how many seconds to wait before the next try, and the answer."""
-        connection = self._connection()
-        try:
-            connection.request(method, self._below + path, body, self._headers)
-            response = connection.getresponse()
-            text = response.read()
-        except BaseException:
-            connection.close()
-            raise
-        self._idle.append((connection, time.monotonic()))
-        after = response.headers.get("retry-after", "")
-        try:
-            return response.status, float(after) if after.isdecimal() else None, json.loads(text)
-        except ValueError:
-            raise http.client.HTTPException("the answer is not the API's") from None
 
-    def _connection(self) -> http.client.HTTPConnection:
-        while self._idle:
-            try:
-                connection, since = self._idle.pop()
-            except IndexError:  # another thread was quicker
-                break
-            if time.monotonic() - since <= _IDLE_S:
-                return connection
-            connection.close()
-        return self._connect()
+def _document(response: BaseHTTPResponse) -> Any:
+    """Return the parsed body, or None if it is not JSON."""
+    try:
+        return json.loads(response.data)
+    except (ValueError, RecursionError):
+        return None
+
+
+def _retry_after(response: BaseHTTPResponse) -> float | None:
+    seconds = response.headers.get("retry-after", "")
+    return float(seconds) if seconds.isdecimal() else None
 
 
 def _texts(value: Any) -> Sequence[str]:
@@ -139,13 +138,28 @@ def _known(kind: type[RedriveError]) -> Iterator[type[RedriveError]]:
 _BY_CODE: Final = {kind.code: kind for kind in _known(RedriveError) if kind.__module__ == errors.__name__}
 
 
-def _error(status: int, answer: Any, after: float | None) -> RedriveError:
-    """The error that the server raised."""
-    said = answer.get("error", {}) if isinstance(answer, dict) else {}
-    kind = _BY_CODE.get(
-        said.get("code", ""), _BY_STATUS.get(status, RedriveError if status >= 500 else errors.InvalidInput)
-    )
-    made = kind(said.get("message") or f"the API answered {status}", param=said.get("param"), hint=said.get("hint"))
-    if isinstance(made, TooMuchWaiting):
-        made.retry_after_s = after
-    return made
+def _api_error(status: int, document: Any) -> RedriveError | None:
+    """Rebuild the API's exception. Return None if the body is not in the API's error format."""
+    match document:
+        case {"error": {"code": str(code), "message": str(message), "type": str()}}:
+            details = document["error"]
+            fallback = _BY_STATUS.get(status, RedriveError if status >= 500 else errors.InvalidInput)
+            return _BY_CODE.get(code, fallback)(message, param=details.get("param"), hint=details.get("hint"))
+    return None
+
+
+def _proxy_error(origin: str, response: BaseHTTPResponse) -> RedriveError:
+    """Describe a response from a proxy or another server. The body is omitted because it may echo the token."""
+    status = response.status
+    name = f"HTTP {status} {responses.get(status, '')}".rstrip()
+    message = f"{origin} returned {name}, which is not a redrive API response"
+    if status in _PROXY_HINTS:
+        return _BY_STATUS[status](message, hint=_PROXY_HINTS[status])
+    if status >= 500 or status in _TRANSIENT:
+        return LedgerUnavailable(
+            message, hint="check that the API is running behind the proxy; the request may have taken effect"
+        )
+    hint = f"check that the URL is the API server's, without {BELOW}"
+    if location := response.get_redirect_location():
+        hint = f"the redirect to {location.partition('?')[0][:200]!r} was not followed; {hint}"
+    return ConfigError(message, param="url", hint=hint)

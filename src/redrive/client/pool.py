@@ -1,0 +1,73 @@
+"""A urllib3 connection pool that is never shared with a forked child."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping
+from typing import Final
+
+from urllib3 import BaseHTTPResponse, HTTPConnectionPool, HTTPResponse, connection_from_url
+from urllib3.connection import HTTPConnection, HTTPSConnection
+from urllib3.exceptions import LocationValueError
+
+from redrive.errors import ConfigError
+from redrive.process import fork
+
+_MAX_IDLE: Final = 256
+_IDLE_S: Final = 2.0
+"""Connections that were idle for longer are replaced, because the server may be about to close them."""
+
+
+class _Connection(HTTPConnection):
+    _expires = 0.0
+
+    def connect(self) -> None:
+        super().connect()
+        if self.sock is not None:
+            fork.in_child(self.sock, fork.detach)
+
+    def getresponse(self) -> HTTPResponse:  # type: ignore[override]
+        response = super().getresponse()
+        self._expires = time.monotonic() + _IDLE_S
+        return response
+
+    @property
+    def is_connected(self) -> bool:
+        return time.monotonic() < self._expires and super().is_connected
+
+
+class _TlsConnection(_Connection, HTTPSConnection):
+    pass
+
+
+class Pool:
+    """Keep-alive connections to one origin. Thread-safe."""
+
+    def __init__(self, origin: str, timeout_s: float) -> None:
+        self._origin = origin
+        self._timeout_s = timeout_s
+        self._pool = self._create()
+        fork.in_child(self, Pool._after_fork)
+
+    def request(self, method: str, path: str, body: bytes | None, headers: Mapping[str, str]) -> BaseHTTPResponse:
+        """Send one request and read its response, without retries or redirects."""
+        fork.check()
+        return self._pool.urlopen(method, path, body, headers, retries=False, redirect=False)
+
+    def close(self) -> None:
+        """Close the idle connections. The pool remains usable."""
+        fork.check()
+        previous, self._pool = self._pool, self._create()
+        previous.close()
+
+    def _create(self) -> HTTPConnectionPool:
+        try:
+            pool = connection_from_url(self._origin, timeout=self._timeout_s, maxsize=_MAX_IDLE)
+        except LocationValueError:
+            raise ConfigError("the API's URL has an invalid host or port", param="url") from None
+        pool.ConnectionCls = _TlsConnection if pool.scheme == "https" else _Connection
+        return pool
+
+    def _after_fork(self) -> None:
+        fork.leave(self._pool)  # closing it needs a lock that another thread may have held during the fork
+        self._pool = self._create()
