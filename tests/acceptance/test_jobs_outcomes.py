@@ -283,12 +283,11 @@ def test_a_handlers_own_timeout_error_is_not_the_handlers_timeout(tmp_path: Path
 
 
 @pytest.mark.promise("worker-claims-free-slots", "worker-handler-timeout")
-def test_a_sync_handler_past_its_timeout_is_unknown_at_once_and_keeps_its_slot(tmp_path: Path) -> None:
-    """The outcome does not wait for a thread that may never come back; the slot does."""
+def test_a_sync_handler_past_its_timeout_keeps_its_lease_and_frees_its_slot(tmp_path: Path) -> None:
     release = threading.Event()
     begun: list[str] = []
     late: list[bool] = []
-    settings = WorkerSettings(slots=1, threads=4, reap_s=0.05, poll_s=0.1, drain_s=5)
+    settings = WorkerSettings(slots=1, threads=1, reap_s=0.05, poll_s=0.1, drain_s=5)
     with make(tmp_path, worker=settings) as app:
 
         @app.handler("stuck", policy=ONCE, timeout=0.05)
@@ -298,24 +297,26 @@ def test_a_sync_handler_past_its_timeout_is_unknown_at_once_and_keeps_its_slot(t
             late.append(context.holds_lease())
 
         @app.handler("next")
-        async def following(context: Context, payload: Any) -> None:
+        def following(context: Context, payload: Any) -> None:
             begun.append("next")
 
         job = app.enqueue("stuck", key=1)
 
         async def main() -> None:
             async with working(app):
-                await until(lambda: tries(app, job.delivery_id))
-                assert tries(app, job.delivery_id) == [("unknown", "handler_timeout")]
-                assert seen(app, job.delivery_id).disposition == "dead"
+                await until(lambda: begun)
+                second = app.enqueue("stuck", key=2)
                 app.enqueue("next", key=1)
+                await until(lambda: "next" in begun)
                 await asyncio.sleep(0.3)
-                assert begun == ["stuck"]  # its thread still runs, so the only slot is taken
+                assert begun == ["stuck", "next"]
+                assert seen(app, job.delivery_id).disposition == "leased"
                 release.set()
-                await until(lambda: begun == ["stuck", "next"])
+                await until(lambda: tries(app, job.delivery_id) and tries(app, second.delivery_id))
+                assert tries(app, job.delivery_id) == [("unknown", "handler_timeout")]
 
         asyncio.run(main())
-        assert late == [False]
+        assert late[0] is False
         assert_verified(app)
 
 

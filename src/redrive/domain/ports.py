@@ -38,9 +38,7 @@ class LeaseGuard(Protocol):
         ...
 
     def occupy(self, until: Awaitable[object]) -> None:
-        """Keep the slot taken until ``until`` is done: the outcome is recorded now, but the handler's thread cannot be
-        stopped.
-        """
+        """Keep the lease, and delay the outcome, until a timed-out thread completes ``until``."""
         ...
 
     def holds(self) -> bool:

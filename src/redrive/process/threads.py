@@ -41,6 +41,7 @@ class DaemonExecutor(ThreadPoolExecutor):
         self._queue: queue.SimpleQueue[_Item | None] = queue.SimpleQueue()
         self._lock = threading.Lock()
         self._started: list[threading.Thread] = []
+        self._replaced: set[Future[Any]] = set()
         self._idle = 0
         self._over = False
 
@@ -82,6 +83,15 @@ class DaemonExecutor(ThreadPoolExecutor):
             for thread in self._started:
                 thread.join()
 
+    def replace(self, stuck: Future[Any]) -> None:
+        """Start a thread in place of the one running ``stuck``, which ends when that call returns."""
+        with self._lock, contextlib.suppress(RuntimeError):  # no thread can be started: keep the old one
+            if not (self._over or stuck.done()):
+                self._started.append(start_thread(self._work, f"{self._name}-{len(self._started) + 1}"))
+                self._replaced.add(stuck)
+                self._limit += 1
+                self._idle += self._queue.empty()
+
     def _work(self) -> None:
         while (item := self._queue.get()) is not None:
             future, function = item
@@ -94,10 +104,16 @@ class DaemonExecutor(ThreadPoolExecutor):
                     future.set_result(result)
                     del result
             # A waiting thread must not keep the last payload alive.
-            del item, future, function
+            del item, function
             with self._lock:
+                if future in self._replaced and not self._over:
+                    self._replaced.remove(future)
+                    self._started.remove(threading.current_thread())
+                    self._limit -= 1
+                    return
                 if self._queue.empty():
                     self._idle += 1
+            del future
 
 
 class LoopThreads(DaemonExecutor):

@@ -40,6 +40,7 @@ from redrive.webhooks.catalog import Catalog
 from redrive.webhooks.disabling import Disabling
 from redrive.webhooks.handler import WebhookHandler, wall_us
 from redrive.webhooks.sender import Sender
+from redrive.worker.children import STOP_SIGNALS, original_signals
 from redrive.worker.engine import Worker
 from redrive.worker.loop_watchdog import UNBOUNDED_S
 from redrive.worker.maintenance import Job, Maintenance, in_thread
@@ -113,7 +114,7 @@ def run(
                 drained_at = time.monotonic() + drain_s
                 stop.set()
 
-        for number in (signal.SIGTERM, signal.SIGINT):
+        for number in STOP_SIGNALS:
             with contextlib.suppress(NotImplementedError, ValueError, RuntimeError):
                 loop.add_signal_handler(number, on_signal, number)
         try:
@@ -136,7 +137,7 @@ def run(
         alone.check_no_child()
     # This process is the worker's own (docs/decisions/0012).
     sys.setswitchinterval(0.0005)
-    with collected_less_often():
+    with collected_less_often(), original_signals():
         return run_loop(main())
 
 

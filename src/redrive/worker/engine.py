@@ -239,7 +239,7 @@ class Worker:
                 if not (is_more_due or asked.spare):
                     if not leases and await self._is_over(until_idle):
                         return
-                    await self._mechanism.wait(self._routes, SOON_S if until_idle else self._patience())
+                    await self._mechanism.wait(self._claimable(), SOON_S if until_idle else self._patience())
             except Exception as exc:
                 if self._asked is asked:
                     self._asked = None
@@ -254,17 +254,21 @@ class Worker:
         None: it cannot claim yet, and has waited a little.
         """
         if wanted := self._room():
-            return self._send_claim(wanted, self._routes)
+            return self._send_claim(wanted, self._claimable())
         if not await self._is_stuck():
             return None
         wanted, without = self._slots.for_others()
         routes = self._routes if self._slots.handlers + wanted <= self._settings.slots else self._spare_routes
+        routes = self._slots.stuck.claimable(routes)
         return self._send_claim(wanted, routes, without, spare=True) if wanted else None
+
+    def _claimable(self) -> Sequence[tuple[str, int]]:
+        return self._slots.stuck.claimable(self._routes)
 
     def _ask_ahead(self, beginning: int) -> None:
         """Send the next claim before so many leases begin, so that the ledger works while the handlers do."""
         if not (self._solo_turns.is_next or self._stopping.is_set()) and (wanted := self._room(beginning)):
-            self._send_claim(wanted, self._routes)
+            self._send_claim(wanted, self._claimable())
 
     def _send_claim(
         self,
@@ -312,11 +316,13 @@ class Worker:
         """
         if not self._heartbeat.healthy:
             return 0  # what is held is extended first: a claim may give its places away
+        if self._slots.stuck.entries and not self._claimable():
+            return 0
         closer, slots = self._closer, self._settings.slots
         free = self._slots.free - taken
         if self._solo_turns.is_on:
             # What has lost its lease may run on for ever.
-            busy = taken + len(self._slots.occupied) + sum(not entry.lost for entry in self._slots.running.values())
+            busy = taken + sum(not entry.lost for entry in self._slots.running.values())
             if self._solo_turns.goes_on(busy):
                 return int(busy == 0 and free > 0 and not closer.backlog)
         if self._is_solo_child and closer.backlog:
@@ -390,6 +396,7 @@ class Worker:
 
     async def report(self) -> None:
         """Tell the ledger what this worker did since the last time; for ``maintenance``."""
+        self._slots.stuck.scan(self._slots.running.values(), lease_clock())
         done = self.tally.take()
         if done is not None:
             await self._ledger.report(self._worker, done, self._settings.breaker)

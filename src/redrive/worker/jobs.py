@@ -30,6 +30,7 @@ from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.ports import LeaseGuard
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
+from redrive.worker import children
 from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context
 from redrive.worker.context import LeaseLost as LeaseLost  # where 0.3.0 had it
 from redrive.worker.django import drop_broken_connections, fresh_connections
@@ -140,6 +141,7 @@ class JobHandler:
         """What came of the function. If it was not called: None, or one of the outcomes that are not charged."""
         if not guard.holds():
             return None
+        pid = children.pid
         try:
             if not self.is_async:
                 return await self._in_thread(context, payload, guard)
@@ -150,7 +152,11 @@ class JobHandler:
         except (asyncio.CancelledError, KeyboardInterrupt):
             raise
         except BaseException as exc:
+            if children.pid != pid:
+                children.exit_child(exc)
             return await self._raised(context, exc)
+        if children.pid != pid:
+            children.exit_child()
         return await self._returned(context, value)
 
     @staticmethod
@@ -181,7 +187,7 @@ class JobHandler:
                 with fresh_connections():
                     guard.start()
                     begun.append(time.monotonic())
-                    return self.function(context, payload), None
+                    return children.call(self.function, context, payload), None
             except BaseException as exc:
                 return None, exc
 
@@ -197,9 +203,10 @@ class JobHandler:
                 # Its time runs from when a thread took it.
                 left = begun[0] + self.timeout_s - time.monotonic() if begun else self.timeout_s
                 if left <= 0:
-                    # A thread cannot be stopped. The outcome is recorded now, whatever becomes of the thread; the slot
-                    # stays taken until it is back, so that lost threads never pile up.
+                    # A thread cannot be stopped. Recording the outcome now would let a retry run beside it.
                     guard.occupy(future)
+                    self._threads().replace(job)
+                    await future
                     return await self._raised(context, TimeoutError(), timed_out=True)
         except asyncio.CancelledError:
             job.cancel()
@@ -288,13 +295,15 @@ class JobHandler:
             except BaseException as exc:
                 return None, exc
 
-        job = self._threads().submit(call)
+        pool = self._threads()
+        job = pool.submit(call)
         future = asyncio.wrap_future(job)
         try:
             there, exc = await asyncio.shield(future)
         except asyncio.CancelledError:
             if not job.cancel():
                 guard.occupy(future)
+                pool.replace(job)
             raise
         if exc is not None:
             raise exc

@@ -64,7 +64,7 @@ class Running(LeaseGuard):
             return True
 
     def occupy(self, until: Awaitable[object]) -> None:
-        """The slot is not free before that."""
+        """Keep the lease until a timed-out thread returns. The thread sees :meth:`holds` turn False."""
         self.occupied = until
 
     def drop(self) -> None:
@@ -75,4 +75,4 @@ class Running(LeaseGuard):
 
     def holds(self) -> bool:
         """Whether the lease is certainly still ours: a worker that was stopped past it must not send."""
-        return not self.lost and lease_clock() < self.valid_until
+        return not self.lost and self.occupied is None and lease_clock() < self.valid_until

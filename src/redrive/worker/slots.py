@@ -31,6 +31,7 @@ from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account, Blocks
 from redrive.worker.outcomes import RAISED, error_name
 from redrive.worker.slot import Running
+from redrive.worker.stuck import StuckAttempts
 from redrive.worker.tally import Tally
 
 _CLOSED: Final = Flag.CLOSED_IN_HANDLER.value
@@ -70,20 +71,19 @@ class Slots:
         self._granted: dict[tuple[int, int], Running] = {}
         """What claims have brought and the event loop has not taken yet."""
         self.running: dict[tuple[int, int], Running] = {}
-        self.occupied: set[Running] = set()
-        """Recorded, but with a thread that is not back yet."""
+        self.stuck = StuckAttempts(handlers, count)
         self.freed = asyncio.Event()
         self.tally = Tally()
 
     @property
     def free(self) -> int:
         """How many more may start."""
-        return self._count - len(self.running) - len(self.occupied)
+        return self._count - len(self.running) + len(self.stuck.entries)
 
     @property
     def handlers(self) -> int:
         """How many run their user's code, with what still has a thread after its time-out."""
-        return sum(runs_user_code(one.lease.handler) for one in (*self.running.values(), *self.occupied))
+        return sum(runs_user_code(one.lease.handler) for one in self.running.values())
 
     def for_others(self) -> tuple[int, list[tuple[str, str]]]:
         """How many spare slots to fill now, and which (handler, destination) pairs must not get them, because they hold
@@ -92,13 +92,13 @@ class Slots:
         left = self.free + self._spare
         if left <= 0:
             return 0, []
-        held = Counter((one.lease.handler, one.lease.destination) for one in (*self.running.values(), *self.occupied))
+        held = Counter((one.lease.handler, one.lease.destination) for one in self.running.values())
         return -(-left // 2), [whose for whose, count in held.items() if count >= left]
 
     @property
     def busy(self) -> bool:
         """Whether anything runs."""
-        return bool(self.running or self.occupied)
+        return bool(self.running)
 
     def held(self) -> list[Running]:
         """All that is to be extended. Safe to call from any thread."""
@@ -149,7 +149,7 @@ class Slots:
 
     async def abandon(self, within_s: float) -> None:
         """Cancel everything, and record nothing of it: the leases expire. What takes longer to end is left alone."""
-        entries = [*self.running.values(), *self.occupied]
+        entries = list(self.running.values())
         for entry in entries:
             entry.drop()
         if tasks := [entry.task for entry in entries if entry.task is not None]:
@@ -160,9 +160,9 @@ class Slots:
             # By whoever cancels every task of a loop, before the first step.
             self._finish(entry, INTERRUPTED, 0)
         self.running.pop((entry.seq, entry.fence), None)
-        self.occupied.discard(entry)
+        self.stuck.entries.discard(entry)
         self.freed.set()
-        if not (self.running or self.occupied):
+        if not self.running:
             self._emptied()
 
     async def _execute(self, entry: Running) -> None:
@@ -198,10 +198,7 @@ class Slots:
             self._finish(entry, outcome, int((time.monotonic() - begun) * 1e6))
         # After its outcome was taken: the heartbeat looks for a lease here first, and then among the outcomes.
         self.running.pop((lease.seq, lease.fence), None)
-        if entry.occupied is not None:
-            entry.lost = True  # what still runs must not believe that it holds the lease
-            self.occupied.add(entry)
-            await entry.occupied
+        self.stuck.entries.discard(entry)
 
     async def _outcome(self, entry: Running) -> Outcome | None:
         lease = entry.lease
@@ -211,6 +208,8 @@ class Slots:
         outcome = await handler.execute(lease, entry)
         while outcome is None and await self._is_ours(entry):
             outcome = await handler.execute(lease, entry)
+        if entry.occupied is not None:
+            await entry.occupied
         if outcome is None and not entry.lost and entry.withdraw():
             return INTERRUPTED  # the ledger does not say whose it is; if it is ours, nothing has begun
         return outcome

@@ -1,0 +1,90 @@
+"""Keeps processes that a handler forks from acting as part of the worker."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import sys
+import threading
+import traceback
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NoReturn
+
+STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
+pid = os.getpid()
+"""This process's ID, cached because every attempt reads it."""
+_original: dict[signal.Signals, Any] = {}
+"""The signal handlers that the running worker replaced."""
+_forking = threading.local()
+
+
+@contextlib.contextmanager
+def original_signals() -> Iterator[None]:
+    """Give children forked inside this block the signal handlers that were installed before it.
+
+    A child otherwise ignores SIGTERM and forwards it to the worker through the event loop's wakeup socket.
+    """
+    if threading.current_thread() is not threading.main_thread():
+        yield  # only the main thread installs signal handlers
+        return
+    _original.update({number: signal.getsignal(number) or signal.SIG_DFL for number in STOP_SIGNALS})
+    try:
+        yield
+    finally:
+        _original.clear()
+
+
+def call(function: Callable[..., Any], *args: Any) -> Any:
+    """Call a sync handler, and return only in the calling process."""
+    caller = pid
+    try:
+        value = function(*args)
+    except BaseException as exc:
+        if pid != caller:
+            exit_child(exc)
+        raise
+    if pid != caller:
+        exit_child()
+    return value
+
+
+def exit_child(exc: BaseException | None = None) -> NoReturn:
+    """End a forked child that has left its handler, with the exit status that a script would have."""
+    status = 1
+    try:
+        if exc is None:
+            status = 0
+        elif not isinstance(exc, SystemExit):
+            traceback.print_exception(exc)
+        elif exc.code is None or isinstance(exc.code, int):
+            status = (exc.code or 0) & 0xFF
+        else:
+            sys.stderr.write(f"{exc.code}\n")
+        sys.stdout.flush()
+        sys.stderr.flush()
+    finally:
+        os._exit(status)
+
+
+def _block_signals() -> None:
+    # The parent may signal the child before the child has reset its handlers.
+    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS) if _original else None
+
+
+def _unblock_signals() -> None:
+    if (mask := getattr(_forking, "mask", None)) is not None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
+def _reset_child() -> None:
+    global pid
+    pid = os.getpid()
+    if _original:
+        signal.set_wakeup_fd(-1)
+    while _original:
+        signal.signal(*_original.popitem())
+    _unblock_signals()
+
+
+os.register_at_fork(before=_block_signals, after_in_parent=_unblock_signals, after_in_child=_reset_child)

@@ -1,0 +1,63 @@
+"""Tracks stuck attempts: those whose handler is still running after its timeout."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+
+from redrive.domain.identity import to_text
+from redrive.domain.policy import OnUnknown
+from redrive.domain.ports import Handler
+from redrive.worker.jobs import JobHandler
+from redrive.worker.slot import Running
+
+_log = logging.getLogger("redrive.worker")
+
+
+class StuckAttempts:
+    """A stuck attempt keeps its lease but frees its slot.
+
+    To bound the number of threads, a handler with ``limit`` stuck attempts is not claimed until one of them returns.
+    """
+
+    def __init__(self, handlers: Mapping[str, Handler], limit: int) -> None:
+        self._timeouts = {
+            name: handler.timeout_s
+            for name, handler in handlers.items()
+            if isinstance(handler, JobHandler) and handler.timeout_s is not None
+        }
+        self._limit = limit
+        self._first_seen: dict[Running, float] = {}
+        self.entries: set[Running] = set()
+
+    def scan(self, running: Iterable[Running], now: float) -> None:
+        """Find and log newly stuck attempts. A periodic scan saves every attempt the cost of a timer."""
+        timed = (entry for entry in running if entry.started and entry.lease.handler in self._timeouts)
+        self._first_seen = {entry: self._first_seen.get(entry, now) for entry in timed}
+        for entry, since in self._first_seen.items():
+            name = entry.lease.handler
+            timeout_s = self._timeouts[name]
+            calls = 2 if entry.on_unknown is OnUnknown.CONFIRM else 1
+            if entry in self.entries or (entry.occupied is None and now - since <= calls * timeout_s):
+                continue
+            self.entries.add(entry)
+            _log.warning(
+                "%s: handler %s is stuck past its %g s timeout; no retry starts until it returns or the worker stops",
+                to_text("dlv", entry.lease.delivery_id),
+                name,
+                timeout_s,
+            )
+            if self.counts()[name] == self._limit:
+                _log.error("handler %s has too many stuck attempts; this worker skips it until they return", name)
+
+    def counts(self) -> Counter[str]:
+        """Count stuck attempts by handler."""
+        return Counter(entry.lease.handler for entry in self.entries)
+
+    def claimable(self, routes: Sequence[tuple[str, int]]) -> Sequence[tuple[str, int]]:
+        """Return the routes whose handlers are below the limit."""
+        if not self.entries:
+            return routes
+        counts = self.counts()
+        return tuple(route for route in routes if counts[route[0]] < self._limit)
