@@ -345,10 +345,9 @@ def test_a_webhook_that_is_still_connecting_has_not_started(tmp_path: Path, monk
 
 @pytest.mark.parametrize("kind", ["async", "sync"])
 def test_a_confirm_function_is_bounded_by_the_handlers_time(tmp_path: Path, kind: str) -> None:
-    release = threading.Event()
-
     def sync(context: Context, payload: Any) -> bool:
-        release.wait(20)
+        while context.holds_lease():  # until the timeout
+            time.sleep(0.01)
         return True
 
     async def asynchronous(context: Context, payload: Any) -> bool:
@@ -372,7 +371,6 @@ def test_a_confirm_function_is_bounded_by_the_handlers_time(tmp_path: Path, kind
         async def main() -> None:
             async with working(app):
                 await until(lambda: seen(app, it).disposition == "dead")
-                release.set()
 
         asyncio.run(main())
         assert tries(app, it) == [("unknown", "handler_error"), ("retryable", "confirm_failed")]

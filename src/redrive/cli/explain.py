@@ -273,6 +273,9 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
     if paused:
         worst = "stopped" if everything else "partly stopped"
         return f"{worst}: {paused}{open_letters} | end it with: {undo}"
+    if view.stuck_handlers:
+        stuck = ", ".join(f"{name} ({plural(count, 'attempt')})" for name, count in view.stuck_handlers.items())
+        return f"partly stopped: stuck past the timeout: {stuck}{open_letters} | restart the worker if this persists"
     for load in view.overloads[:1]:
         return f"{capacity.overload(load)}{open_letters} | {capacity.helps(load)}"
     if view.held.count:

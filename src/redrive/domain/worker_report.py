@@ -68,3 +68,5 @@ class WorkerReport(NamedTuple):
     busy_us: int = 0
     ends: Sequence[EndTally] = ()
     succeeded: Sequence[AgesLeft] = ()
+    stuck: Sequence[tuple[str, int]] | None = None
+    """Attempts that are running past their timeout, by handler. None leaves the stored counts unchanged."""

@@ -107,6 +107,11 @@ def _live(page: _Page, found: Gauges) -> None:
     )
     page.gauge("redrive_workers", "Workers that live", len(found.workers))
     page.gauge("redrive_worker_slots", "Attempts that they can make at once", sum(found.workers))
+    page.gauge(
+        "redrive_stuck_attempts",
+        "Attempts whose handler is still running after its timeout",
+        [({"handler": handler}, count) for handler, count in found.stuck_handlers],
+    )
     if found.jain is not None:
         about = "Jain's index of attempts by tenant and weight in the last minute or two: 1 is the same for all"
         page.gauge("redrive_tenant_fairness_jain", about, found.jain)

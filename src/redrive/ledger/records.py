@@ -9,7 +9,7 @@ policy's version is text). No record holds a payload, a header or a response bod
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, field, fields
 from typing import Any, Final, Self
 
 from redrive.domain.delivery import Disposition, Hold, Lane
@@ -410,6 +410,8 @@ class StatusView(Record):
     :class:`~redrive.ledger.limits.gates.GateView`)."""
     closed_total: int = 0
     """How many there are."""
+    stuck_handlers: dict[str, int] = field(default_factory=dict)
+    """Number of attempts that are still running after their timeout, by handler."""
     held_singly: Count = NONE
     """Of those that are ``held``, the ones that somebody holds; the others wait for a disabled destination."""
 

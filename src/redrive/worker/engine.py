@@ -397,7 +397,7 @@ class Worker:
     async def report(self) -> None:
         """Tell the ledger what this worker did since the last time; for ``maintenance``."""
         self._slots.stuck.scan(self._slots.running.values(), lease_clock())
-        done = self.tally.take()
+        done = self._slots.stuck.add_to(self.tally.take())
         if done is not None:
             await self._ledger.report(self._worker, done, self._settings.breaker)
 

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from redrive.domain.identity import to_text
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import Handler
+from redrive.domain.worker_report import WorkerReport
 from redrive.worker.jobs import JobHandler
 from redrive.worker.slot import Running
 
@@ -29,6 +30,7 @@ class StuckAttempts:
         }
         self._limit = limit
         self._first_seen: dict[Running, float] = {}
+        self._reported = False
         self.entries: set[Running] = set()
 
     def scan(self, running: Iterable[Running], now: float) -> None:
@@ -54,6 +56,13 @@ class StuckAttempts:
     def counts(self) -> Counter[str]:
         """Count stuck attempts by handler."""
         return Counter(entry.lease.handler for entry in self.entries)
+
+    def add_to(self, report: WorkerReport | None) -> WorkerReport | None:
+        """Add the counts to a report while attempts are stuck, and once more to clear them."""
+        if not (self.entries or self._reported):
+            return report
+        self._reported = bool(self.entries)
+        return (report or WorkerReport())._replace(stuck=sorted(self.counts().items()))
 
     def claimable(self, routes: Sequence[tuple[str, int]]) -> Sequence[tuple[str, int]]:
         """Return the routes whose handlers are below the limit."""

@@ -13,7 +13,7 @@ from redrive.ledger.limits import adaptive_rate as pace
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.credentials import refused
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import counters
+from redrive.ledger.tables import counters, stuck
 from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
@@ -45,6 +45,8 @@ def report(tx: Tx, now: int, worker: int, report: WorkerReport, rules: BreakerRu
         tx.post(sql("breaker_windows_prune"), (now - max(rules.window_us, SLOWEST_US),))
         counters.tidy(tx, now)
     counters.add(tx, now, worker, report)
+    if report.stuck is not None:
+        stuck.record(tx, now, worker, report.stuck)
     return troubled
 
 

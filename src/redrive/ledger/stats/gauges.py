@@ -17,7 +17,7 @@ from redrive.ledger.statements import ledger_now, sql, steady
 from redrive.ledger.stats import fleet
 from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.stats.load import WORKERS
-from redrive.ledger.tables import schedules
+from redrive.ledger.tables import schedules, stuck
 from redrive.ledger.tx import Tx
 
 CAPS: Final = {"sqlite": 1_000_000, "postgres": 100_000}
@@ -72,6 +72,7 @@ class Gauges(NamedTuple):
     """What became of enqueues, since the ledger was made."""
     deaths: int
     """How many deliveries died since."""
+    stuck_handlers: tuple[tuple[str, int], ...] = ()
 
 
 def read(tx: Tx, estimate: int) -> Gauges:
@@ -108,6 +109,7 @@ def read(tx: Tx, estimate: int) -> Gauges:
         scheduled_until=_scheduled_until(tx, now, working=bool(workers)),
         decisions=_decisions(tx),
         deaths=tx.rows(sql("metrics_deaths"))[0][0],
+        stuck_handlers=tuple(stuck.by_handler(tx, now).items()),
     )
 
 

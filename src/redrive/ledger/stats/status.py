@@ -15,6 +15,7 @@ from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import Count, DisabledDestination, StatusView, Unclaimed, WorkerView
 from redrive.ledger.statements import sql, steady
 from redrive.ledger.stats.load import overloads
+from redrive.ledger.tables import stuck
 from redrive.ledger.tx import Tx
 
 CAP: Final = 100_000
@@ -70,6 +71,7 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
         overloads=overloads(tx, now, due),
         closed=tuple(closed[:_CLOSED]),
         closed_total=len(closed),
+        stuck_handlers=stuck.by_handler(tx, now),
     )
 
 
