@@ -410,10 +410,10 @@ class StatusView(Record):
     :class:`~redrive.ledger.limits.gates.GateView`)."""
     closed_total: int = 0
     """How many there are."""
-    stuck_handlers: dict[str, int] = field(default_factory=dict)
-    """Number of attempts that are still running after their timeout, by handler."""
     held_singly: Count = NONE
     """Of those that are ``held``, the ones that somebody holds; the others wait for a disabled destination."""
+    stuck_handlers: dict[str, int] = field(default_factory=dict)
+    """Number of attempts that are still running after their timeout, by handler."""
 
     def as_dict(self) -> dict[str, Any]:
         """The record as JSON takes it."""

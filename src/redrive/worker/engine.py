@@ -259,8 +259,7 @@ class Worker:
             return None
         wanted, without = self._slots.for_others()
         routes = self._routes if self._slots.handlers + wanted <= self._settings.slots else self._spare_routes
-        routes = self._slots.stuck.claimable(routes)
-        return self._send_claim(wanted, routes, without, spare=True) if wanted else None
+        return self._send_claim(wanted, self._slots.stuck.claimable(routes), without, spare=True) if wanted else None
 
     def _claimable(self) -> Sequence[tuple[str, int]]:
         return self._slots.stuck.claimable(self._routes)
