@@ -75,4 +75,4 @@ class Running(LeaseGuard):
 
     def holds(self) -> bool:
         """Whether the lease is certainly still ours: a worker that was stopped past it must not send."""
-        return not self.lost and self.occupied is None and lease_clock() < self.valid_until
+        return not self.lost and lease_clock() < self.valid_until and self.occupied is None
