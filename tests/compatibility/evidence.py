@@ -31,6 +31,12 @@ def read(app: Redrive) -> dict[str, Any]:
     if hasattr(app, "limits"):
         found["limits"] = [[one.kind, one.name, one.rate, one.max_waiting, one.weight] for one in app.limits.list()]
         found["pauses"] = [one.as_dict() for one in operations.pausing.board().pauses]
+    if hasattr(app, "plans"):
+        found["replays"] = [one.as_dict() for one in app.plans.list()]
+        found["tokens"] = [one.as_dict() for one in app.tokens.list()]
+        found["schedules"] = {
+            one.name: [run.as_dict() for run in app.schedules.history(one.name)] for one in app.schedules.list()
+        }
     plain: dict[str, Any] = json.loads(json.dumps(found))
     return plain
 

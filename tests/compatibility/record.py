@@ -25,29 +25,42 @@ from io import BytesIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from packaging.version import Version
 from tests.compatibility import transcript
 from tests.services.postgres import PostgresServer
 
 ROOT = Path(__file__).parents[2]
 HERE = Path(__file__).parent
-FIRST_ON_POSTGRES = "0.2.0"
-FIRST_WITH_A_SURFACE = "0.3.0"
+FIRST_ON_POSTGRES = Version("0.2.0")
+FIRST_WITH_A_SURFACE = Version("0.3.0")
 """Since then nothing that could be imported or typed is taken away."""
 
 
 def main(version: str, commit: str | None = None) -> None:
     """Write the release's folder anew."""
-    releases = tomllib.loads((ROOT / "releases.toml").read_text(encoding="utf-8"))["release"]
-    commit = commit or next(one["commit"] for one in releases if one["version"] == version)
     place = HERE / version
     with TemporaryDirectory() as folder:
         source = Path(folder)
-        tree = subprocess.run(["git", "archive", commit], cwd=ROOT, check=True, capture_output=True).stdout
-        with tarfile.open(fileobj=BytesIO(tree)) as archive:
-            archive.extractall(source, filter="data")
+        extract(commit or commits()[version], source)
         session(source, place)
-        if version >= FIRST_WITH_A_SURFACE:
+        if Version(version) >= FIRST_WITH_A_SURFACE:
             surface(source, place)
+            typed = ROOT / "tests" / "typing" / f"api_{re.sub('[.+]', '_', version)}.py"
+            shutil.copy(source / "tests" / "typing" / "api.py", typed)
+
+
+def commits(since: str = "0") -> dict[str, str]:
+    """Map each release and baseline, starting at version ``since``, to its commit."""
+    tables = tomllib.loads((ROOT / "releases.toml").read_text(encoding="utf-8"))
+    builds = tables["release"] + tables["baseline"]
+    return {one["version"]: one["commit"] for one in builds if Version(one["version"]) >= Version(since)}
+
+
+def extract(commit: str, folder: Path) -> None:
+    """Write the files of a commit to a folder."""
+    tree = subprocess.run(["git", "archive", commit], cwd=ROOT, check=True, capture_output=True).stdout
+    with tarfile.open(fileobj=BytesIO(tree)) as archive:
+        archive.extractall(folder, filter="data")
 
 
 def session(source: Path, place: Path) -> None:
@@ -58,7 +71,7 @@ def session(source: Path, place: Path) -> None:
     commands = [step.command for step in transcript.read(place / "session.txt")]
     played = []
     with PostgresServer.start(durable=False) as server:
-        for on_postgres in (False, False, True, True) if place.name >= FIRST_ON_POSTGRES else (False, False):
+        for on_postgres in (False, False, True, True) if Version(place.name) >= FIRST_ON_POSTGRES else (False, False):
             with TemporaryDirectory() as folder:
                 transcript.lay_out(place, Path(folder))
                 url = server.url(server.create_database()) if on_postgres else f"sqlite:///{folder}/shop.db"
@@ -83,7 +96,7 @@ def sqlite_dump(file: Path) -> str:
 
 def postgres_dump(server: PostgresServer, url: str) -> str:
     """A whole ledger as SQL that any client can run on any server of a version that redrive takes."""
-    command = [server.bin / "pg_dump", "--inserts", "--no-owner", "--no-privileges", "--schema=redrive", url]
+    command = [server.bin / "pg_dump", "--inserts", "--no-owner", "--no-privileges", url]
     text = subprocess.run(command, check=True, capture_output=True, text=True).stdout
     text = re.sub(r"^--\n-- Name: .*\n--\n+|^\\(?:un)?restrict .*\n", "", text, flags=re.MULTILINE)
     _, begin, rest = text.partition("CREATE SCHEMA")
@@ -104,7 +117,7 @@ def run(source: Path, module: str, *arguments: str, told: str = "") -> str:
 
 def surface(source: Path, place: Path) -> None:
     """What can be imported and called, and what the command line takes."""
-    trees = list(documented(source))
+    trees = [*documented(source), *(ast.parse(file.read_bytes()) for file in place.glob("*.py"))]
     imports = {
         (node.module, name.name)
         for tree in trees
@@ -122,8 +135,6 @@ def surface(source: Path, place: Path) -> None:
     (place / "library.pyi").write_text(head + told["library"], encoding="utf-8")
     subprocess.run([sys.executable, "-m", "ruff", "format", "-q", place / "library.pyi"], cwd=ROOT, check=True)
     (place / "command_line.txt").write_text(told["command_line"], encoding="utf-8")
-    typed = ROOT / "tests" / "typing" / f"api_{place.name.replace('.', '_')}.py"
-    shutil.copy(source / "tests" / "typing" / "api.py", typed)
 
 
 def documented(source: Path) -> Iterator[ast.Module]:

@@ -2,8 +2,8 @@
 
 Each line is ``redrive ...`` or ``python FILE``. It runs in a copy of this process, which has imported redrive
 already, so that forty commands take seconds. ``... &`` is a server at ``$PORT``, which runs until the others are
-done. ``$ID`` is the delivery that was printed last, the first one of its command. What they all did is one JSON
-document on stdout.
+done. ``$ID`` is the delivery that was printed last, the first one of its command. ``$REPLAY`` and ``$TOKEN`` hold
+replay and token IDs in the same way. The results are written to stdout as one JSON document.
 """
 
 from __future__ import annotations
@@ -43,8 +43,9 @@ def play(lines: list[str]) -> list[dict[str, Any]]:
     done: list[dict[str, Any]] = []
     background: list[tuple[int, dict[str, Any], Path]] = []
     for number, line in enumerate(lines):
-        if done and (found := re.search(r"dlv_[0-9a-z]{26}", done[-1]["out"])):
-            os.environ["ID"] = found[0]
+        for variable, prefix in (("ID", "dlv"), ("REPLAY", "rdr"), ("TOKEN", "tok")):
+            if done and (found := re.search(rf"\b{prefix}_[0-9a-z]{{8,}}", done[-1]["out"])):
+                os.environ[variable] = found[0]
         words = [os.path.expandvars(word) for word in shlex.split(line.rstrip(" &"))]
         place = folder / str(number)
         child = os.fork()

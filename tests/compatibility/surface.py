@@ -73,10 +73,11 @@ def library(imports: Sequence[tuple[str, str]], called: set[str]) -> str:
 
     A class is shown with its constructor if users call it: those ``called``, and what a function takes.
     """
-    found = {name: getattr(import_module(module), name) for module, name in imports}
-    classes = {_label(value): value for value in found.values() if inspect.isclass(value)}
+    imported = [(name, getattr(__import__(module, fromlist=[name]), name)) for module, name in imports]
+    found = dict(imported)
+    classes = {_label(value): value for _, value in imported if inspect.isclass(value)}
     functions = {name: _function(name, value, None) for name, value in found.items() if inspect.isfunction(value)}
-    built, before = {found[name] for name in called & found.keys() if inspect.isclass(found[name])}, -1
+    built, before = {value for name, value in imported if name in called and inspect.isclass(value)}, -1
     while before != (before := len(classes) + len(built)):
         bodies = {name: list(_members(one, one in built)) for name, one in classes.items()}
         for member in [*functions.values(), *(member for body in bodies.values() for member in body)]:
@@ -100,7 +101,9 @@ def library(imports: Sequence[tuple[str, str]], called: set[str]) -> str:
 
 
 def _label(one: type) -> str:
-    """Its name here; that of a class for tests may be another class's too."""
+    """Return the class name, prefixed with its package if another package uses the same name."""
+    if one.__name__ in ("Finding", "Reason"):
+        return f"{one.__module__.split('.')[1]}_{one.__name__}"
     return f"testing_{one.__name__}" if one.__module__.startswith("redrive.testing") else one.__name__
 
 
@@ -125,6 +128,7 @@ def _members(one: type, built: bool) -> Iterator[Member]:
                 yield _member(name, value, owner)
 
 
+@functools.cache
 def _declared(owner: type) -> dict[str, Any]:
     """What a class declares and what its constructor sets: a function, a property, or text about a value."""
     found: dict[str, Any] = {}
@@ -177,6 +181,7 @@ def _type(annotation: Any) -> str:
     return text if isinstance(text, str) else inspect.formatannotation(text)
 
 
+@functools.cache
 def _classes(where: Any, annotation: str) -> frozenset[type]:
     """The classes of redrive's that an annotation names, as the module that says it understands them."""
     module = sys.modules[where.__module__]

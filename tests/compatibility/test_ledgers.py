@@ -17,7 +17,7 @@ from typing import Any
 import psycopg
 import pytest
 from tests.acceptance.cli_rig import receiver
-from tests.compatibility import evidence, transcript
+from tests.compatibility import evidence, record, transcript
 
 from redrive import Redrive
 from redrive.domain.actor import Actor, Role
@@ -27,7 +27,6 @@ from redrive.webhooks.guard import AddressPolicy
 from redrive.worker.settings import WorkerSettings
 
 HERE = Path(__file__).parent
-RELEASES = sorted(path.parent.name for path in HERE.glob("*/sqlite.sql"))
 HANDLERS = ("welcome", "invoice", "call", "book", "sweep", "import", "mail", "sync", "die", "report")
 DONE: dict[str, list[tuple[str, Any, Key, str]]] = {
     "0.1.0": [("welcome", {"name": "Ada"}, "user-7", "default"), ("invoice", {"amount": 5}, ("order", 1), "acme")],
@@ -35,13 +34,14 @@ DONE: dict[str, list[tuple[str, Any, Key, str]]] = {
     "0.3.0": [("report", {"year": "last"}, "last year", "default"), ("mail", {"name": "Ada"}, ("user", 7), "gold")],
 }
 """Work that each ledger knows: (handler, payload, key, tenant)."""
+RELEASES = list(DONE)
 ANN = Actor("ann", Role.OPERATOR, "cli")
 """Earlier releases knew no roles: her entries go on where theirs end."""
 
 
-def check(release: str, kind: str, url: str) -> None:
+def check(release: str, description: str, url: str) -> None:
     """Take over the ledger at ``url``, which the release's own code has left and described."""
-    before = json.loads((HERE / release / f"{kind}.json").read_text(encoding="utf-8"))
+    before = json.loads(description)
     with receiver() as there:
         # A short lease: what the release left leased is lost, and a worker that starts waits for others in proportion.
         worker = WorkerSettings(slots=10, solo_children=0, lease_s=2)
@@ -109,7 +109,7 @@ def let_go(app: Redrive, url: str) -> None:
 def test_a_sqlite_ledger_is_taken_over_whole_and_worked_off(release: str, tmp_path: Path) -> None:
     with closing(sqlite3.connect(tmp_path / "ledger.db")) as connection:
         connection.executescript((HERE / release / "sqlite.sql").read_text(encoding="utf-8"))
-    check(release, "sqlite", f"sqlite:///{tmp_path / 'ledger.db'}")
+    check(release, (HERE / release / "sqlite.json").read_text(encoding="utf-8"), f"sqlite:///{tmp_path / 'ledger.db'}")
 
 
 @pytest.mark.promise("deploy-earlier-ledger")
@@ -117,4 +117,18 @@ def test_a_sqlite_ledger_is_taken_over_whole_and_worked_off(release: str, tmp_pa
 def test_a_postgresql_ledger_is_taken_over_whole_and_worked_off(release: str, database: str) -> None:
     with psycopg.connect(database) as connection:
         connection.execute((HERE / release / "postgresql.sql").read_bytes())
-    check(release, "postgresql", database)
+    check(release, (HERE / release / "postgresql.json").read_text(encoding="utf-8"), database)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
+@pytest.mark.parametrize("build", record.commits(since="0.3.0+26d8899"))
+def test_a_ledger_written_by_a_later_build_is_upgraded(build: str, dialect: str, database: str, tmp_path: Path) -> None:
+    """Each build runs the 0.3.0 session from its own source, so it needs no recording."""
+    source = tmp_path / "source"
+    url = database if dialect == "postgresql" else f"sqlite:///{tmp_path}/shop.db"
+    record.extract(record.commits()[build], source)
+    transcript.lay_out(HERE / "0.3.0", tmp_path)
+    commands = [step.command for step in transcript.read(HERE / "0.3.0" / "session.txt")]
+    transcript.play(commands, tmp_path, source / "src", {"REDRIVE_LEDGER": url})
+    check("0.3.0", record.run(source, "evidence", url), url)

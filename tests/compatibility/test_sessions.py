@@ -53,7 +53,9 @@ def test_what_worked_on_sqlite_works_and_answers_the_same(release: str, tmp_path
 
 
 @pytest.mark.promise("earlier-programs")
-@pytest.mark.parametrize("release", RELEASES[1:])
+@pytest.mark.parametrize(
+    "release", [*RELEASES[1:3], *(pytest.param(one, marks=pytest.mark.full) for one in RELEASES[3:])]
+)
 def test_what_worked_on_postgresql_works_and_answers_the_same(release: str, tmp_path: Path, database: str) -> None:
     check(release, tmp_path, database)
 

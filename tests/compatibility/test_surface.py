@@ -6,7 +6,8 @@ import ast
 from pathlib import Path
 
 import pytest
-from tests.compatibility import differences, surface
+from packaging.version import Version
+from tests.compatibility import differences, record, surface
 
 from redrive.cli.main import app
 
@@ -31,7 +32,7 @@ def today(library: str) -> str:
         (node.module or "", name.name) for node in tree.body if isinstance(node, ast.ImportFrom) for name in node.names
     ]
     called = {
-        node.name.removeprefix("testing_")
+        node.name.rpartition("_")[2]
         for node in tree.body
         if isinstance(node, ast.ClassDef) and any(getattr(member, "name", "") == "__init__" for member in node.body)
     }
@@ -41,15 +42,26 @@ def today(library: str) -> str:
 @pytest.mark.promise("earlier-names")
 def test_everything_that_could_be_imported_called_and_typed_is_still_there() -> None:
     found: dict[str, str] = {}
-    for record in RECORDS:
-        library = record.read_text(encoding="utf-8")
-        commands = record.with_name("command_line.txt").read_text(encoding="utf-8")
+    for path in RECORDS:
+        library = path.read_text(encoding="utf-8")
+        commands = path.with_name("command_line.txt").read_text(encoding="utf-8")
         found |= dict(differences.library(library, today(library)))
         found |= dict(differences.command_line(commands, surface.command_line(app)))
     missed = [f"{sentence}  [{item}]" for item, sentence in found.items() if item not in ON_PURPOSE]
     assert RECORDS
     assert not missed, "users of earlier releases would miss:\n" + "\n".join(missed)
     assert ON_PURPOSE.keys() <= found.keys(), "these are as they were: take them off the list"
+
+
+@pytest.mark.full
+def test_the_latest_release_keeps_its_interfaces_without_a_recording(tmp_path: Path) -> None:
+    commits = record.commits()
+    record.extract(commits[max(commits, key=Version)], tmp_path / "source")
+    record.surface(tmp_path / "source", tmp_path)
+    library = (tmp_path / "library.pyi").read_text(encoding="utf-8")
+    commands = (tmp_path / "command_line.txt").read_text(encoding="utf-8")
+    assert list(differences.library(library, today(library))) == []
+    assert list(differences.command_line(commands, surface.command_line(app))) == []
 
 
 @pytest.mark.parametrize(

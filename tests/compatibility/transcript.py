@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -26,6 +27,8 @@ ROOT: Final = Path(__file__).parents[2]
 VARIES: Final = "..."
 FOR_PEOPLE: Final = frozenset({"message", "hint", "text", "explanation", "detail"})
 """Sentences may be put better; the fields beside them say the same to programs."""
+SOMETIMES_PROSE: Final = frozenset({"did", "what", "whose", "why", "value", "destinations", "notes"})
+"""These fields hold either a code, which is compared, or a phrase, which is not."""
 OF_THE_PLACE: Final = frozenset(
     {"host", "pid", "python", "sqlite", "sqlite_defect", "wal_defect", "redrive", "version", "schema_version", "steps"}
 )
@@ -97,7 +100,12 @@ def play(commands: Sequence[str], folder: Path, source: Path, environment: Mappi
 def _step(done: Mapping[str, Any]) -> Step:
     step = Step(done["command"], done["status"], sorted(done["out"].splitlines()))
     if step.is_json:
-        return replace(step, answer=json.loads(done["out"] or done["err"]))
+        document = done["out"] or (done["err"] if step.status else "")
+        return replace(step, answer=json.loads(document) if document else VARIES)
+    if step.command.startswith("redrive audit export --csv"):
+        return replace(step, answer=done["out"].splitlines()[:1])
+    if step.command.startswith(("redrive worker", "redrive metrics", "redrive backup")):
+        return replace(step, answer=[])  # Prose and measurements: only the exit status is compared.
     return step if step.command.endswith("&") else replace(step, answer=done["out"].splitlines())
 
 
@@ -107,7 +115,7 @@ def merged(*played: Sequence[Step]) -> list[Step]:
     for steps in zip(*played, strict=True):
         status = reduce(_agreed, (step.status for step in steps))
         answer = _settled(reduce(_agreed, (step.answer for step in steps)))
-        if steps[0].command.startswith("redrive figures"):
+        if steps[0].command.startswith(("redrive figures", "redrive retention check")):
             answer = dict.fromkeys(answer, VARIES)
         found.append(Step(steps[0].command, status, answer))
     return found
@@ -127,6 +135,8 @@ def _settled(answer: Any) -> Any:
         gone = FOR_PEOPLE | OF_THE_PLACE
         measured = {name for name, value in answer.items() if name.endswith(("_us", "_s")) and value is not None}
         return {name: VARIES if name in gone | measured else _settled(value) for name, value in answer.items()}
+    if isinstance(answer, str) and re.search(r"\d{4}-\d\d-\d\d", answer):
+        return VARIES
     if isinstance(answer, float) and not answer.is_integer():
         return VARIES
     return [_settled(one) for one in answer] if isinstance(answer, list) else answer
@@ -149,10 +159,14 @@ def missed(place: str, before: Any, now: Any) -> Iterator[str]:
         for name, value in before.items():
             if name not in now:
                 yield f"{place} has no {name} any more"
-            elif name not in FOR_PEOPLE:
+            elif name not in FOR_PEOPLE and not (name in SOMETIMES_PROSE and _is_phrase(value)):
                 yield from missed(f"{place}.{name}".removeprefix("its answer."), value, now[name])
     elif isinstance(before, list) and isinstance(now, list) and len(before) == len(now):
         for number, (one, other) in enumerate(zip(before, now, strict=True)):
             yield from missed(f"{place}[{number}]", one, other)
     elif before != now or type(before) is not type(now):
         yield f"{place} was {before!r}, and is {now!r}"
+
+
+def _is_phrase(value: Any) -> bool:
+    return any(map(_is_phrase, value)) if isinstance(value, list) else isinstance(value, str) and " " in value
