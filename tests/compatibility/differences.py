@@ -117,7 +117,8 @@ def _gives(item: str, before: ast.expr, now: ast.expr) -> Iterator[Difference]:
 def arguments(item: str, before: Sequence[Parameter], now: Sequence[Parameter]) -> Iterator[Difference]:
     """What calls that were right would now stumble over."""
     placed = [one for one in now if one.by_place and not one.rest]
-    for place, one in enumerate(before):
+    for index, one in enumerate(before):
+        place = sum(earlier.by_place for earlier in before[:index])
         about = f"{item} {one}"
         today = next((other for other in now if one.names <= other.names), None)
         if today is None:
@@ -170,6 +171,6 @@ def _commands(text: str) -> dict[str, list[Parameter]]:
         node = ast.parse(f"_: {told}").body[0]
         assert isinstance(node, ast.AnnAssign)
         by_place = not names.startswith("-")  # then nobody types its name
-        known = frozenset({f"argument {len(options) + 1}"} if by_place else names.split("/"))
+        known = frozenset({f"argument {sum(one.by_place for one in options) + 1}"} if by_place else names.split("/"))
         options.append(Parameter(known, by_place, types(node.annotation), node.value))
     return found
