@@ -19,6 +19,7 @@ from typer.core import TyperCommand, TyperGroup
 from redrive.cli.output import Mode, Output
 from redrive.cli.session import Session
 from redrive.errors import ConfigError, InvalidInput, RedriveError
+from redrive.ledger.queries.criteria import CHOOSING, refuse_empty
 
 INTERRUPTED: Final = 130
 _GLOBAL: Final = "Everywhere"
@@ -157,10 +158,17 @@ def command(
 
         @functools.wraps(function)
         def run(ctx: typer.Context, **given: Any) -> None:
+            filters = {name: given.get(name) for name in CHOOSING}
             session = _session(ctx, given, flags)
             if options is not None:
                 given["options"] = {name: given.pop(name) for name in options}
-            raise typer.Exit(_run(ctx, session, lambda: function(session, **given)))
+
+            def call() -> int | None:
+                if own.keys() & {"reason", "yes"}:  # the options of commands that change state
+                    refuse_empty(filters)
+                return function(session, **given)
+
+            raise typer.Exit(_run(ctx, session, call))
 
         _take(run, list(own.values()), {**(options or {}), **flags, **GLOBAL})
         group.command(name, cls=Command, help=_help(function), hidden=hidden)(run)

@@ -13,6 +13,7 @@ from redrive.cli.values import complete_destination, complete_handler, read_past
 from redrive.domain.delivery import Disposition
 from redrive.domain.outcome import Category
 from redrive.errors import InvalidInput
+from redrive.ledger.queries.criteria import NO_DESTINATION, NOWHERE
 
 if TYPE_CHECKING:
     from redrive.ledger.queries.criteria import DeadFilter, DeliveryFilter
@@ -28,7 +29,12 @@ def _filter(annotation: Any, name: str, text: str, metavar: str | None = "NAME",
 COMMON_FILTERS: Mapping[str, Any] = {
     "tenant": _filter(str | None, "--tenant", "Of this tenant"),
     "scope": _filter(str | None, "--scope", "Of this scope"),
-    "destination": _filter(str | None, "--destination", "To this one", autocompletion=complete_destination),
+    "destination": _filter(
+        str | None,
+        "--destination",
+        "Destination name or ID; - for jobs without one",
+        autocompletion=complete_destination,
+    ),
     "handler": _filter(str | None, "--handler", "For this handler", autocompletion=complete_handler),
     "event_type": _filter(str | None, "--event-type", "Of this event type", "TYPE"),
     "category": _filter(Category | None, "--category", "Whose last category is this", None, show_choices=False),
@@ -112,10 +118,11 @@ def common_filter(session: Session, options: Mapping[str, Any]) -> dict[str, Any
     """The filters that deliveries and dead letters share."""
     now = session.now()
     category = options["category"]
+    destination = destination_id(session, options["destination"], options["tenant"])
     return {
         "tenant": options["tenant"],
         "scope": options["scope"],
-        "destination": destination_id(session, options["destination"], options["tenant"]),
+        "destination": NO_DESTINATION if destination == NOWHERE else destination,
         "handler": options["handler"],
         "event_type": options["event_type"],
         "category": None if category is None else category.value,

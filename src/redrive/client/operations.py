@@ -14,6 +14,7 @@ from redrive.domain.identity import Key
 from redrive.errors import NotFound
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.pauses import Board
+from redrive.ledger.queries.criteria import NOWHERE, Explicit
 from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
 from redrive.ledger.queries.search import Page
 from redrive.ledger.records import (
@@ -45,6 +46,8 @@ def dead_query(filters: DeadFilter) -> dict[str, Any]:
     """Which dead letters."""
     shared = {name: getattr(filters, name) for name in _SHARED}
     more = {name: getattr(filters, name) for name in ("cause", "status", "generation")}
+    if isinstance(filters.destination, Explicit):
+        shared["destination"] = NOWHERE
     if filters.deliveries is not None:
         more["deliveries"] = list(filters.deliveries)
     return {**shared, **more, **times(filters.since, filters.until)}

@@ -12,6 +12,8 @@ from redrive.domain.delivery import DeadLetterState
 from redrive.domain.outcome import Category
 from redrive.domain.values import duration_us, utc_us
 from redrive.errors import InvalidInput
+from redrive.ledger.queries.criteria import NO_DESTINATION, refuse_empty
+from redrive.ledger.queries.criteria import NOWHERE as NOWHERE
 from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import iso
@@ -19,8 +21,6 @@ from redrive.ledger.times import iso
 WINDOWS: Final[Mapping[str, str]] = {"1h": "last hour", "3h": "last 3 h", "24h": "last 24 h", "7d": "last 7 days"}
 DOUBTS: Final[Mapping[str, str]] = {"1": "in doubt", "0": "without doubt"}
 CATEGORIES: Final = tuple(category.value for category in Category)
-NOWHERE: Final = "-"
-"""The destination of jobs that have none, in addresses."""
 _FIELDS: Final = {
     "tenant": "tenant",
     "destination": "destination",
@@ -62,13 +62,19 @@ def between(asked: Asked) -> dict[str, str] | None:
 def destination(visit: Visit) -> str | None:
     """The destination that is asked for, as the ledger has it."""
     text = visit.given("destination")
-    return "" if text == NOWHERE else text
+    return NO_DESTINATION if text == NOWHERE else text
 
 
 def redrive(visit: Visit) -> str | None:
     """The redrive whose deliveries are asked for. Raises :class:`NotFound`, also for one of others' work."""
     text = visit.given("redrive")
     return None if text is None else visit.app.plans.show(text, actor=visit.actor).id
+
+
+def check_posted(visit: Visit) -> None:
+    """Raise :class:`InvalidInput` for an empty filter value in a bulk action, where it would select everything."""
+    posted = {**visit.request.query_params, **visit.form}
+    refuse_empty({name: posted.get(name) for name in (*_FIELDS, "delivery")})
 
 
 def dead_filter(visit: Visit) -> DeadFilter:

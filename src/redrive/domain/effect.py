@@ -11,10 +11,15 @@ from typing import Final, NamedTuple
 
 from redrive.domain.outcome import SUCCESS, Category, Flag, OutcomeKind
 
-UNSURE_STATUSES: Final = frozenset({301, 302, 303, 500, 503})
+GATEWAY_STATUSES: Final = frozenset({502, 504, 520, 522, 524, 527, 598, 599})
+"""Statuses from a gateway that may have forwarded the request: RFC 9110, Cloudflare (52x) and proxy timeouts (59x).
+Cloudflare's 521, 523, 525, 526 and 530 mean that the request was not forwarded.
+"""
+UNSURE_STATUSES: Final = frozenset({301, 302, 303, 500, 503}) | GATEWAY_STATUSES
 """HTTP statuses that may come after a receiver has acted: 500 where it raised behind the effect, 503 from a router that
-would not wait for it (Heroku's H12, Envoy), the others where it leads on to a page, as after a form (RFC 9110, 15.4).
-307 and 308 ask for the same request elsewhere.
+would not wait for it (Heroku's H12, Envoy), 301 to 303 where it leads on to a page, as after a form (RFC 9110, 15.4).
+307 and 308 ask for the same request elsewhere. Gateway statuses are included because older releases stored some of
+them as ordinary retryable failures.
 """
 TELLING: Final = Flag.LATE | Flag.RECEIVER_DUPLICATE
 """Flags of a failed attempt that leave its effect open: it was recorded too late to prove anything, or the receiver had

@@ -66,7 +66,7 @@ class Slice(Record):
 
 
 def ended(tx: Tx, destination: str, deliveries: int, since: int) -> list[Ended]:
-    """Attempts of a destination's newest deliveries, in the order in which they ended."""
+    """Attempts of a destination's newest and most recently replayed deliveries, in the order in which they ended."""
     rows = tx.rows(sql("overview_attempts"), (destination, deliveries, since))
     return sorted(map(Ended._make, rows), key=lambda one: one.at)
 

@@ -237,25 +237,31 @@ class _Look:
             doubted = _by_destination(search.count_dead(self.tx, replace(self.chosen, ambiguous=True)))
             applied = _by_destination(search.count_dead(self.tx, self.chosen, applied=True))
             found = [replace(one, in_doubt=doubted[one.destination], applied=applied[one.destination]) for one in found]
-        # Of two that fail the worse one is that with more to lose, whether its breaker is open yet or not.
-        found.sort(key=lambda one: (-min(one.does, Does.BREAKER), -one.total - one.waits, one.name))
-        return [*map(self._since_when, found[:_ASKED]), *found[_ASKED:]]
+        # A longer history can show that one of the worst has recovered, which moves another up.
+        rechecked: set[str] = set()
+        while True:
+            # Of two that fail the worse one is that with more to lose, whether its breaker is open yet or not.
+            found.sort(key=lambda one: (-min(one.does, Does.BREAKER), -one.total - one.waits, one.name))
+            worst = {one.destination for one in found[:_ASKED]} - rechecked
+            if not worst:
+                return found
+            found = [self._recheck(one) if one.destination in worst else one for one in found]
+            rechecked |= worst
 
-    def _since_when(self, one: Standing) -> Standing:
-        """Where it failed before its latest deliveries already, since when: what people ask first of the worst."""
-        seen = one.answers
-        if one.does < Does.BREAKER or seen is None or seen.succeeded_at is not None:
+    def _recheck(self, one: Standing) -> Standing:
+        """Judge a failing destination by a longer history, which has the first failure and retries of older work."""
+        if one.does < Does.BREAKER or one.answers is None:
             return one
-        seen = answered.answers(answered.ended(self.tx, one.destination, _HISTORY, 0))
-        return replace(one, answers=seen, since_at=seen.failing_since_at if one.does is Does.FAILS else one.since_at)
+        again = self._standing(one.destination, judged=True, deliveries=_HISTORY)
+        return replace(again, in_doubt=one.in_doubt, applied=one.applied)
 
-    def _standing(self, destination: str, *, judged: bool) -> Standing:
+    def _standing(self, destination: str, *, judged: bool, deliveries: int = _LATELY) -> Standing:
         row, gate = self.rows.get(destination), self.gates.get(destination)
         # What handlers call their own may be several tenants': its answers are not one tenant's to see.
         asked = judged and (self.tenant is None or row is not None)
         waits, running = self.live.get(destination, (0, 0))
-        seen = answered.answers(answered.ended(self.tx, destination, _LATELY, 0)) if asked else None
-        if seen is not None and waits and seen.looked < answered.IN_A_ROW:
+        seen = answered.answers(answered.ended(self.tx, destination, deliveries, 0)) if asked else None
+        if seen is not None and waits and deliveries < _BEHIND and seen.looked < answered.IN_A_ROW:
             # The newest wait for their first attempt: those before them say how it does.
             seen = answered.answers(answered.ended(self.tx, destination, _BEHIND, 0))
         tested_at = None if row is None or seen is None else self._mended(destination, seen)

@@ -18,7 +18,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names as names
 from redrive.ledger.limits import pauses
 from redrive.ledger.queries import timeline
-from redrive.ledger.queries.criteria import DeadFilter
+from redrive.ledger.queries.criteria import CHOOSING, NO_DESTINATION, NOWHERE, DeadFilter, Explicit, refuse_empty
 from redrive.ledger.records import DeadLetterView, DeliveryView, Record
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
@@ -46,7 +46,7 @@ _WHY_NOT_DEAD: Final = {
 @dataclass(frozen=True, slots=True)
 class Selection:
     """Which dead letters: those that a filter chooses, or those of some ``deliveries``. Raises :class:`InvalidInput`
-    for an empty list of these: whoever has found none does not mean all.
+    for an empty list or an empty filter value. ``destination="-"`` selects jobs without a destination.
 
     ``doubts_settled``: somebody has checked the deliveries that are left out because they may have taken effect.
     ``generations``: how often a delivery may be brought back in all; more than usual is for an admin to say.
@@ -58,6 +58,9 @@ class Selection:
     generations: int = MAX_GENERATIONS
 
     def __post_init__(self) -> None:
+        refuse_empty({name: getattr(self.filter, name) for name in CHOOSING})
+        if self.filter.destination == NOWHERE:
+            object.__setattr__(self, "filter", replace(self.filter, destination=NO_DESTINATION))
         if self.deliveries is not None:
             if not self.deliveries:
                 raise InvalidInput("no delivery is named", param="deliveries")
@@ -80,6 +83,7 @@ class Selection:
         """
         chosen = {each.name: stored[each.name] for each in fields(DeadFilter) if each.name in stored}
         chosen |= {"state": DeadLetterState.OPEN, "deliveries": None}
+        chosen |= {name: Explicit(value) for name, value in chosen.items() if value == ""}
         if "deliveries" in stored and not named:
             return None
         how = bool(stored.get("doubts_settled")), stored.get("generations", MAX_GENERATIONS)

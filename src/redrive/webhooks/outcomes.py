@@ -40,6 +40,7 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
+from redrive.domain.effect import GATEWAY_STATUSES
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.retry_after import parse_retry_after
 from redrive.errors import InvalidInput
@@ -61,10 +62,6 @@ _OVERRIDES = (
 )
 _RETRYABLE_4XX = frozenset((408, 409, 423, 425))
 _CREDENTIAL = frozenset((401, 403, 407))
-_GATEWAY = frozenset((502, 504, 520, 522, 524, 527, 598, 599))
-"""What gateways say that have passed a request on, or may have: RFC 9110, Cloudflare (520 to 527), and proxies that
-report a network timeout (598, 599). Its 521, 523, 525, 526 and 530 say that nothing was passed on.
-"""
 _UNSENT = {
     Phase.DNS: Category.DNS,
     Phase.CONNECT: Category.CONNECT,
@@ -217,7 +214,7 @@ class OutcomeTable:
 
 
 def _default(status: int) -> tuple[OutcomeKind, Category]:
-    if status in _GATEWAY:
+    if status in GATEWAY_STATUSES:
         return OutcomeKind.UNKNOWN, Category.HTTP_GATEWAY
     if status == 429:
         return OutcomeKind.RETRYABLE, Category.HTTP_429

@@ -13,6 +13,7 @@ from redrive.api.responses import Listed
 from redrive.domain.instants import read_past
 from redrive.domain.outcome import Category
 from redrive.errors import InvalidInput
+from redrive.ledger.queries.criteria import NO_DESTINATION, NOWHERE
 
 T = TypeVar("T")
 Past = Annotated[
@@ -96,6 +97,8 @@ def common(caller: Caller, given: Which) -> dict[str, Any]:
 
 def _destination(caller: Caller, name: str | None, tenant: str | None) -> str | None:
     """What the ledger calls a destination: the ID of a registered one; the text itself for jobs."""
+    if name == NOWHERE:
+        return NO_DESTINATION
     if not name or name.startswith("dst_"):
         return name
     known = caller.app.operations.naming.destinations(caller.actor)

@@ -158,6 +158,7 @@ def hold(visit: Visit) -> Response:
     """Hold what matches on the tab that the button is on, the newest first, however long it takes to find: all, or so
     many that the page that follows has the button for the next.
     """
+    choosing.check_posted(visit)
     check_reason(visit.form.get("reason", ""))
     state = "due" if visit.given("state") == "due" else "waiting"
     chosen, glance = replace(_filter(visit, state), held=False), Glance(visit.app.ledger, visit.actor)
@@ -175,6 +176,7 @@ def hold(visit: Visit) -> Response:
 
 def release(visit: Visit) -> Response:
     """Release those that were listed, and nothing that somebody has held since."""
+    choosing.check_posted(visit)
     check_reason(visit.form.get("reason", ""))
     listed = visit.seen.get("held", "").split()[:_PAGE]
     own = [visit.app.operations.show(one, actor=visit.actor).id for one in listed]  # others' are not there

@@ -96,6 +96,14 @@ class Look(NamedTuple):
 
     now: Survey
     found: Survey
+    settled: bool = False
+    """Whether held unknown outcomes are included."""
+    consent: str | None = None
+    """The value of the ``settled`` parameter that includes them: a digest of exactly these deliveries."""
+
+    def summed(self) -> Look:
+        """Drop the individual dead letters, so that the result can be cached."""
+        return self._replace(now=_summed(self.now), found=_summed(self.found))
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +119,19 @@ class _Summed(Survey):
 
 
 def _look(visit: Visit, chosen: Selection) -> Look:
+    """Preview a selection. Include held unknown outcomes only if the user consented to the same deliveries."""
+    look = _preview(visit, chosen)
+    if chosen.doubts_settled:
+        consent = look.found.digest
+        if chosen.deliveries or visit.given("settled") == consent:
+            return look._replace(settled=True, consent=consent)
+        return _preview(visit, replace(chosen, doubts_settled=False))._replace(consent=consent)
+    if LeftOut.IN_DOUBT in look.found.left_out:
+        return look._replace(consent=_preview(visit, replace(chosen, doubts_settled=True)).found.digest)
+    return look
+
+
+def _preview(visit: Visit, chosen: Selection) -> Look:
     now = found = visit.app.plans.look(chosen, actor=visit.actor)
     if not now.selected and LeftOut.PAUSED in now.left_out:
         found = visit.app.plans.look(chosen, actor=visit.actor, unpaused=True)
@@ -156,7 +177,7 @@ def new(visit: Visit) -> Response:
             return _plan(visit, fixed, _look(visit, fixed), frozen)
         task = visit.late.begin(
             [_name(visit, query), _name(visit, frozen)],
-            lambda: Look(*map(_summed, _look(visit, fixed))),
+            lambda: _look(visit, fixed).summed(),
             about=Looking(counts, frozen, visit.now),
         )
         if not visit.form:
@@ -193,7 +214,7 @@ def _plan(
     visit: Visit, chosen: Selection, look: Look, frozen: Mapping[str, str], looked_at: int | None = None
 ) -> Response:
     """The page of a plan that could be made. ``looked_at``: when each of very many was."""
-    now, found = look
+    now, found = look.now, look.found
     query = choosing.query(visit)
     kept = [one for one in (LeftOut.PAUSED, LeftOut.DESTINATION_DISABLED) if one in now.left_out]
     rules = visit.app.plans.rules()
@@ -215,7 +236,9 @@ def _plan(
         bound=_bound(visit, found),
         reason=visit.given("reason") or "",
         mended=_mended(visit, found),
-        settled=chosen.doubts_settled,
+        settled=look.consent if look.settled else None,
+        consent=look.consent,
+        consent_lapsed=chosen.doubts_settled and not look.settled,
         frozen=frozen,
         query=query,
         defaults={"rate": RATE.tokens, "canary": CANARY, "halt": f"{HALT_PERCENT}%", "attempts": ATTEMPTS},
@@ -280,6 +303,7 @@ def create(visit: Visit) -> Response:
 
     If it is not what the page has shown any more, nothing is done, and the page comes again as it is now.
     """
+    choosing.check_posted(visit)
     chosen, how, reason = selection(visit), pacing(visit), visit.form.get("reason", "")
     check_reason(reason)
     seen = visit.late.find(_name(visit, choosing.query(visit)))
@@ -317,8 +341,9 @@ def _make(visit: Visit, chosen: Selection, how: Pacing, reason: str, *, beside: 
         if beside:  # the page that follows shows this look, and not the one before
             query = choosing.query(visit)
             about = Looking(_counted(visit, chosen), query, visit.now)
-            visit.late.begin([_name(visit, query)], lambda: Look(*map(_summed, look)), about=about, beside=False)
+            visit.late.begin([_name(visit, query)], look.summed, about=about, beside=False)
         raise Conflict("it is not what the page has shown any more", param="plan", hint="look at it again")
+    chosen = replace(chosen, doubts_settled=look.settled)
     view = visit.app.plans.create(chosen, reason=reason, actor=visit.actor, pacing=how, seen=look.now)
     if not (view.needs_approval or second):
         visit.app.releases.start(view.id, actor=visit.actor, attended=True)

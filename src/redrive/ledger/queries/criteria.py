@@ -2,11 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import Final
 
 from redrive.domain.delivery import DeadLetterState, Disposition, Hold
+from redrive.errors import InvalidInput
+
+
+class Explicit(str):
+    """An empty string that was chosen deliberately, unlike the value of an unset variable."""
+
+    __slots__ = ()
+
+
+NO_DESTINATION: Final[str] = Explicit()
+"""Selects jobs without a destination, which the ledger stores as an empty string."""
+NOWHERE: Final = "-"
+"""The spelling of :data:`NO_DESTINATION` in selections, options and requests."""
+
+
+def refuse_empty(filters: Mapping[str, object]) -> None:
+    """Raise :class:`InvalidInput` if a filter of a state-changing action is blank, or lists a blank value."""
+    for name, given in filters.items():
+        for value in given if isinstance(given, (list, tuple)) else (given,):
+            if isinstance(value, str) and not isinstance(value, Explicit) and not value.strip():
+                hint = "check for an unset variable"
+                if name == "destination":
+                    hint += f"; to select dead jobs without a destination, use {NOWHERE!r}"
+                raise InvalidInput(f"{name} must not be empty", param=name, hint=hint)
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,13 +20,17 @@ FROM s CROSS JOIN delivery d ON d.seq = s.seq
 GROUP BY d.destination
 
 -- name: overview_attempts (postgres)
--- What the newest deliveries of a destination met: when each attempt ended, how, its category and status, how long it took,
+-- Attempts of the newest and the most recently replayed deliveries of a destination:
+-- when each attempt ended, how, its category and status, how long it took,
 -- and at which worker. $1 destination $2 how many deliveries $3 ended since
 SELECT a.ended_at, a.outcome, a.category, a.status, a.duration, a.worker
 FROM (
-  SELECT seq FROM {schema}.delivery
+  (SELECT seq FROM {schema}.delivery
   WHERE (destination, seq) >= ($1::text, -1) AND (destination, seq) <= ($1::text, 9223372036854775807)
-  ORDER BY destination DESC, seq DESC LIMIT $2::bigint
+  ORDER BY destination DESC, seq DESC LIMIT $2::bigint)
+  UNION
+  SELECT seq FROM (SELECT seq FROM {schema}.redrive_item ORDER BY redrive DESC, dead_letter DESC LIMIT $2::bigint) AS i
+  WHERE (SELECT destination FROM {schema}.delivery WHERE seq = i.seq) = $1::text
 ) AS d
 CROSS JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = d.seq OFFSET 0) AS a
 WHERE a.ended_at >= $3::bigint
@@ -34,7 +38,12 @@ WHERE a.ended_at >= $3::bigint
 -- name: overview_attempts (sqlite)
 SELECT a.ended_at, a.outcome, a.category, a.status, a.duration, a.worker
 FROM (
-  SELECT seq FROM delivery INDEXED BY delivery_by_destination WHERE destination = ?1 ORDER BY seq DESC LIMIT ?2
+  SELECT seq FROM (
+    SELECT seq FROM delivery INDEXED BY delivery_by_destination WHERE destination = ?1 ORDER BY seq DESC LIMIT ?2
+  )
+  UNION
+  SELECT seq FROM (SELECT seq FROM redrive_item ORDER BY redrive DESC, dead_letter DESC LIMIT ?2) i
+  WHERE (SELECT destination FROM delivery WHERE seq = i.seq) = ?1
 ) d
 CROSS JOIN attempt a ON a.seq = d.seq
 WHERE a.ended_at >= ?3

@@ -1,0 +1,127 @@
+"""Consent, empty filters and destination health during an incident."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from starlette.testclient import TestClient
+from tests.acceptance.cli_rig import run
+from tests.acceptance.console_rig import BUSY, HOUR, INVALID, SECOND, UNSURE, Night, night
+from tests.acceptance.test_console import form, link
+
+from redrive import Policy
+from redrive.api import Api
+from redrive.console.application import PAGES
+from redrive.domain.policy import OnUnknown
+from redrive.errors import InvalidInput
+from redrive.insight.overview import Overview
+from redrive.insight.situation import Does
+from redrive.ledger.queries.criteria import DeadFilter
+from redrive.recovery.preview import Selection
+
+HOLD = Policy(max_attempts=1, max_age=HOUR, on_unknown=OnUnknown.HOLD)
+
+
+@pytest.fixture
+def here(tmp_path: Path) -> Iterator[Night]:
+    with night(tmp_path / "ledger.db") as made:
+        yield made
+
+
+def test_consent_does_not_survive_a_wider_filter(here: Night) -> None:
+    bank, shop = (here.destination(name, policy=HOLD) for name in ("bank", "shop"))
+    here.publish(3)
+    here.work(UNSURE)
+    ops = here.browser()
+    included = link(ops.get(f"/redrives/new?destination={bank}").text, "Include the 3")
+    action, fields = form(ops.get(included).text, "Send 3")
+    fields["reason"] = "checked"
+    for other in ("all", shop):
+        assert "seen-plan" not in ops.get(included.replace(bank, other)).text
+        assert ops.post(action.replace(bank, other), data=fields).is_client_error
+    assert ops.post(action, data=fields).is_success
+    here.release()
+    assert [one.destination for one in here.app.operations.dead().items] == [shop] * 3
+
+
+@pytest.mark.parametrize("status", [520, 522, 524, 527, 598, 599, 521])
+def test_gateway_errors_stored_as_retryable_are_judged_by_status(here: Night, status: int) -> None:
+    here.destination("bank", policy=HOLD)
+    here.publish()
+    here.work(replace(BUSY, status=status))
+    unknown = status != 521
+    assert here.app.plans.look(Selection()).selected == (not unknown)
+    assert len(here.app.operations.dead(DeadFilter(ambiguous=True)).items) == unknown
+
+
+@pytest.mark.parametrize("name", ["tenant", "scope", "destination", "handler"])
+def test_every_interface_refuses_an_empty_filter(here: Night, name: str) -> None:
+    empty: dict[str, Any] = {name: ""}
+    with pytest.raises(InvalidInput):
+        Selection(DeadFilter(**empty))
+    for command in (["dead", "discard"], ["plan", "create"], ["replay"]):
+        ran = run(*command, f"--{name}", "", "--reason", "x", "--ledger", here.desk.url)
+        assert (ran.code, "empty" in str(ran)) == (2, True)
+    ops = here.browser()
+    here.destination("bank", policy=Policy(max_attempts=5, max_age=HOUR, base=60 * SECOND, cap=60 * SECOND))
+    (waiting,) = here.publish()
+    here.work(UNSURE)
+    for path in ("/redrives", "/deliveries/hold"):
+        response = ops.post(f"{path}?state=waiting&doubt=1&{name}=", data={"reason": "x"})
+        assert response.is_client_error
+        assert "unset variable" in response.text, path
+    assert here.app.operations.show(waiting).hold != "operator"
+    api = TestClient(Api(here.app), headers={"authorization": f"Bearer {here.token('api')}"})
+    response = api.post("/api/v1/dead-letters/discard", json={**empty, "status": 422, "reason": "x"})
+    assert response.status_code in (400, 422)
+    assert name in response.text
+
+
+def test_a_dash_selects_only_jobs_without_a_destination(here: Night) -> None:
+    here.destination("bank")
+    here.publish()
+    here.work(INVALID)
+    chosen = Selection(DeadFilter(destination="-"))
+    assert chosen.as_dict()["destination"] == ""
+    assert Selection.of({"destination": ""}, ()) == chosen
+    assert here.app.plans.look(chosen).selected == 0
+
+
+def test_every_page_renders_at_every_stage_of_an_incident(here: Night) -> None:
+    ops = here.browser()
+    paths = [path for path in PAGES if "{" not in path]
+
+    def created(prefix: str, identifier: str) -> None:
+        routes = (path.replace(":path", "") for path in PAGES if path.startswith(prefix + "/{id"))
+        paths.extend(route.format(id=identifier) for route in routes)
+
+    def health() -> list[Does]:
+        here.desk.pass_time(SECOND)
+        assert [path for path in paths if ops.get(path).status_code != 200] == []
+        return [one.does for one in Overview(here.app.ledger).destinations()]
+
+    assert health() == []
+    bank = here.destination("bank")
+    oldest = here.publish(51)[0]
+    created("/destinations", bank)
+    created("/deliveries", oldest)
+    assert health() == [Does.WORKS]
+    here.work(INVALID)
+    assert health() == [Does.FAILS]
+    ops.post(f"/destinations/{bank}/pause", data={"reason": "failing"})
+    assert health() == [Does.PAUSED]
+    action, fields = form(ops.get(f"/destinations/{bank}").text, "Resume")
+    ops.post(action, data={**fields, "reason": "fixed"})
+    plan = here.app.plans.create(Selection(deliveries=(oldest,)), reason="fixed")
+    created("/redrives", plan.id)
+    assert health() == [Does.FAILS]
+    here.app.releases.start(plan.id)
+    assert health() == [Does.FAILS]
+    here.release()
+    assert health() == [Does.WORKS]
+    created("/redrives", here.app.plans.create(Selection(), reason="the rest, awaiting approval").id)
+    assert health() == [Does.WORKS]
