@@ -2,18 +2,27 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import sqlite3
+import tempfile
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
+from urllib.parse import quote
 
+from redrive.domain.delivery import NewDelivery
+from redrive.domain.policy import Policy
+from redrive.domain.ports import Wants
 from redrive.errors import RedriveError
 from redrive.ledger import checks
+from redrive.ledger.base import Accept
 from redrive.ledger.checks import Finding
 from redrive.ledger.sqlite import migrate
-from redrive.ledger.sqlite.clock import wall_us
+from redrive.ledger.sqlite.clock import LedgerClock, wall_us
 from redrive.ledger.sqlite.connect import connect, identify, path_of, translated, wal_defect
+from redrive.ledger.sqlite.ledger import SqliteLedger, create
 from redrive.ledger.sqlite.statements import sql
 
 
@@ -30,6 +39,7 @@ def look(url: str, environment: str) -> Iterator[Finding]:
             else checks.warning("sqlite", sqlite3.sqlite_version, defect)
         )
         yield _writable(path)
+        yield _claim()
         if version:
             migrate.check_environment(conn, path, environment)
             yield checks.ok("environment", environment)
@@ -44,6 +54,33 @@ def look(url: str, environment: str) -> Iterator[Finding]:
                 (stored,) = conn.execute(sql("clock_read")).fetchone()
             # Ledger time behind this clock only says that nobody has written for a while.
             yield checks.clock(min(0, wall_us() - stored), 0, "ledger time")
+
+
+def _claim() -> Finding:
+    """Check that claims work with this SQLite library, using a temporary ledger."""
+    advice = f"workers cannot run on SQLite {sqlite3.sqlite_version}: upgrade redrive or use another Python build"
+    try:
+        # A separate thread, because the caller may already be running an event loop.
+        with tempfile.TemporaryDirectory(prefix="redrive-check-") as folder, ThreadPoolExecutor(1) as pool:
+            claimed = pool.submit(asyncio.run, _claims_test_job(f"sqlite:///{quote(folder)}/check.db")).result()
+    except OSError as error:
+        return checks.warning("claim", f"not tested: {error}", "set TMPDIR to a writable directory")
+    except Exception as error:
+        return checks.failed("claim", f"{type(error).__name__}: {error}", advice)
+    if not claimed:
+        return checks.failed("claim", "the test job was not returned intact", advice)
+    return checks.ok("claim", "claimed a test job in a temporary ledger")
+
+
+async def _claims_test_job(url: str) -> bool:
+    job = NewDelivery(bytes(16), "check", "check", "", Policy(), payload_hash=bytes(32), payload=b"{}")
+    routes = [(job.handler, job.envelope_version)]
+    create(url, "check", LedgerClock())
+    with closing(SqliteLedger(url, "check", LedgerClock())) as ledger:
+        await ledger.take_async(Accept("check", "check", [job]), {})
+        worker = await ledger.register_worker("check", routes)
+        claimed = await ledger.claim(worker, routes, Wants(1), lease_us=60_000_000)
+    return [lease.payload for lease in claimed.leases] == [job.payload]
 
 
 def _writable(path: Path) -> Finding:
