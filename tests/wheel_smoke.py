@@ -1,30 +1,121 @@
-"""Run by `tools/check_wheel.py` with the installed wheel: a delivery is enqueued, executed and closed."""
+"""End-to-end test of an installed package. `tools/check_wheel.py` runs it outside the checkout."""
 
 from __future__ import annotations
 
+import html
+import platform
+import re
+import sqlite3
+import subprocess
+import sys
 import tempfile
+import time
+import urllib.request
+from collections.abc import Callable, Iterator
+from contextlib import chdir, closing, contextmanager
 from pathlib import Path
+from typing import TypeVar
+from urllib.parse import urlencode, urljoin
 
-from redrive import Redrive
+import redrive
+from redrive.testing import Inbox
+
+T = TypeVar("T")
+REDRIVE = Path(sys.prefix, "bin", "redrive")
+
+
+def cli(*arguments: str, code: int = 0) -> str:
+    done = subprocess.run([REDRIVE, *arguments], capture_output=True, text=True, timeout=120, check=False)
+    assert done.returncode == code, f"{arguments} exited with {done.returncode}:\n{done.stdout}{done.stderr}"
+    return done.stdout
+
+
+def wait_for(description: str, condition: Callable[[], T | None]) -> T:
+    deadline = time.monotonic() + 90
+    while not (result := condition()):
+        assert time.monotonic() < deadline, f"timed out waiting for {description}:\n{Path('up.log').read_text()}"
+        time.sleep(0.2)
+    return result
+
+
+@contextmanager
+def worker_with_console() -> Iterator[str]:
+    """Run ``redrive up`` and yield its sign-in link."""
+    log = Path("up.log")
+    with log.open("w") as output, subprocess.Popen([REDRIVE, "up", "--console", "127.0.0.1:0"], stderr=output) as up:
+        try:
+            yield wait_for("the console", lambda: re.search(r"(http://\S+/sign-in/\S+)\s", log.read_text()))[1]
+        finally:
+            up.kill()
+
+
+def run_job() -> None:
+    app = redrive.Redrive("sqlite:///redrive.db")
+    seen: list[object] = []
+
+    @app.handler("echo")
+    async def echo(ctx: object, payload: object) -> None:
+        seen.append(payload)
+
+    app.enqueue("echo", {"n": 1}, key="k")
+    app.enqueue("echo", {"n": 1}, key="k")
+    app.run(until_idle=True)
+    app.close()
+    assert seen == [{"n": 1}], seen
+
+
+def send_rejected_webhook(inbox: Inbox) -> None:
+    Path("redrive.toml").write_text(
+        f'allowed_private = ["127.0.0.0/8"]\nallowed_ports = [{inbox.port}]\nallow_http = true\n'
+    )
+    cli("destination", "add", "shop", inbox.url, "--allow-http", "--generate-secret", "shop.secret")
+    inbox.secret = Path("shop.secret").read_text().strip()
+    inbox.answer(422)
+    cli("publish", "order.paid", '{"order": "A-1"}', "--event-id", "A-1")
+    cli("up", "--until-idle", "--console", "off")
+    (request,) = inbox.requests
+    assert request.signed
+    assert b"A-1" in request.body
+    assert request.delivery_id in cli("dead", "list", "-o", "json")
+
+
+def replay_from_console(inbox: Inbox) -> None:
+    browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())
+    (first,) = inbox.requests
+    with worker_with_console() as link:
+        browser.addheaders.append(("Origin", link.partition("/sign-in/")[0]))
+
+        def fetch(path: str, body: bytes | None = None) -> str:
+            with browser.open(urljoin(link, path), body, timeout=60) as response:
+                return response.read().decode()
+
+        fetch(link)
+        assert "shop" in fetch("/")
+        preview = f"/redrives/new?delivery={first.delivery_id}"
+        pattern = re.compile(r'method="post" action="(/redrives\?[^"]*)"(.*?)</form>', re.DOTALL)
+        action, form = wait_for("the replay form", lambda: pattern.search(fetch(preview))).groups()
+        fields = {name: html.unescape(value) for name, value in re.findall(r'name="(.*?)"[^>]* value="(.*?)"', form)}
+        fetch(html.unescape(action), urlencode(fields | {"reason": "receiver fixed"}).encode())
+        (second,) = wait_for("the replayed webhook", lambda: inbox.requests[1:])
+        assert (second.signed, second.delivery_id, second.body) == (True, first.delivery_id, first.body)
+        assert first.delivery_id not in cli("dead", "list", "-o", "json")
 
 
 def main() -> None:
-    """Raises when anything is not as promised."""
-    with tempfile.TemporaryDirectory() as folder:
-        app = Redrive(f"sqlite:///{Path(folder) / 'redrive.db'}")
-        seen: list[object] = []
-
-        @app.handler("echo")
-        async def echo(ctx: object, payload: object) -> None:
-            seen.append(payload)
-
-        app.init()
-        app.enqueue("echo", {"n": 1}, key="k", tenant="t")
-        app.enqueue("echo", {"n": 1}, key="k", tenant="t")
-        app.run(until_idle=True)
-        if seen != [{"n": 1}]:
-            raise SystemExit(f"one delivery was enqueued twice; the handler saw {seen!r}")
-    print("enqueued twice, delivered once")
+    assert Path(redrive.__file__).is_relative_to(sys.prefix), f"redrive was imported from {redrive.__file__}"
+    with tempfile.TemporaryDirectory() as folder, chdir(folder), closing(Inbox()) as inbox:
+        assert "publish" in cli("--help")
+        assert "--event-id" in cli("publish", "--help")
+        cli("destination", "add", code=2)
+        cli("init")
+        cli("check")
+        run_job()
+        send_rejected_webhook(inbox)
+        passed = "job, signed webhook"
+        if "--no-console" not in sys.argv:
+            replay_from_console(inbox)
+            passed += ", console replay"
+    print(f"{passed} passed on Python {platform.python_version()}, SQLite {sqlite3.sqlite_version}")
 
 
 if __name__ == "__main__":

@@ -1,21 +1,27 @@
-"""The built wheel works by itself: built, installed into a fresh environment, used with src out of the way.
+"""Build the wheel, install it in a fresh environment and use it outside the checkout.
 
-The wheel is built from the sdist, so that what an sdist leaves out is noticed too. Every file under src
-must be in the wheel and nothing else of the tree; `py.typed`, the .sql files and the licence are named.
+The wheel is built from the sdist, which also checks the sdist. It must contain exactly the files under src, the
+licence, and a type stub for each old module path.
 """
 
 from __future__ import annotations
 
+import argparse
+import runpy
 import shutil
 import subprocess
 import sys
 import tempfile
 import tomllib
 import zipfile
+from collections.abc import Iterable
 from pathlib import Path
 
 from environment import ROOT, SetupFailed, clean_environ, fail, make_venv, quick_install, venv_python
 from tree import is_generated
+
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+BASELINE = "35eea32"  # the last released commit before modules were moved
 
 
 def run(command: list[str], cwd: Path) -> str:
@@ -30,10 +36,10 @@ def run(command: list[str], cwd: Path) -> str:
     return done.stdout
 
 
-def missing_and_extra(names: set[str], root: Path) -> list[str]:
-    """What a wheel with the entries ``names`` lacks of src, or has beyond it."""
+def missing_and_extra(names: set[str], root: Path, stubs: Iterable[str] = ()) -> list[str]:
+    """Compare a wheel's entries with the files under src and the generated ``stubs``."""
     source = root / "src"
-    wanted = {
+    wanted = set(stubs) | {
         path.relative_to(source).as_posix()
         for path in source.rglob("*")
         if path.is_file() and not any(is_generated(part) for part in path.relative_to(source).parts)
@@ -50,35 +56,96 @@ def missing_and_extra(names: set[str], root: Path) -> list[str]:
     return problems
 
 
+def alias_stubs() -> set[str]:
+    """Return the wheel entries that give type checkers the old module paths."""
+    paths = (old.replace(".", "/") for old in runpy.run_path(str(ROOT / "src/redrive/_compat.py"))["MOVED"])
+    return {f"{path}/__init__.pyi" if (ROOT / "src" / path).is_dir() else f"{path}.pyi" for path in paths}
+
+
+def released_modules() -> list[str]:
+    """Return the name of every module in the baseline commit."""
+    files = run(["git", "ls-tree", "-r", "--name-only", f"{BASELINE}:src"], ROOT).splitlines()
+    return [
+        file.removesuffix(".py").removesuffix("/__init__").replace("/", ".") for file in files if file.endswith(".py")
+    ]
+
+
+def build(place: Path) -> Path:
+    """Build the wheel and check its contents."""
+    run([sys.executable, "-m", "build", "--no-isolation", "--outdir", str(place / "dist"), str(ROOT)], place)
+    (wheel,) = (place / "dist").glob("*.whl")
+    with zipfile.ZipFile(wheel) as archive:
+        problems = missing_and_extra(set(archive.namelist()), ROOT, alias_stubs())
+    if problems:
+        raise SystemExit("\n".join(f"wheel: {problem}" for problem in problems))
+    return wheel
+
+
+def smoke_test(venv: Path, source: str, *arguments: str) -> None:
+    """Run the end-to-end test against the package installed in ``venv``."""
+    script = shutil.copy(ROOT / "tests/wheel_smoke.py", venv.parent)
+    print(f"{source}: {run([str(venv_python(venv)), '-I', str(script), *arguments], venv.parent).strip()}", flush=True)
+
+
+def check_imports(venv: Path) -> None:
+    """Import every released module name."""
+    quick_install(venv, ["pytest"], cwd=venv.parent)  # for the pytest plugin
+    modules = released_modules()
+    run([str(venv_python(venv)), "-I", "-c", f"import {', '.join(modules)}"], venv.parent)
+    print(f"wheel: imported all {len(modules)} modules of {BASELINE}", flush=True)
+
+
+def check_locked(wheel: Path, venv: Path) -> None:
+    """Check the wheel with locked dependencies, first without extras and then with all of them."""
+    python, place = str(venv_python(venv)), venv.parent
+    quick_install(venv, [str(wheel)], cwd=place)
+    version = run([str(venv / "bin/redrive"), "--version"], place).strip()
+    if PROJECT["version"] not in version:
+        raise SystemExit(f"wheel: `redrive --version` printed {version!r}; expected {PROJECT['version']}")
+    print(run([python, "-I", str(ROOT / "tools/check_slim.py")], place).strip())
+    smoke_test(venv, "wheel without extras", "--no-console")
+    quick_install(venv, [f"{wheel}[{','.join(PROJECT['optional-dependencies'])}]"], cwd=place)
+    smoke_test(venv, "wheel")
+    check_imports(venv)
+    shutil.copy(ROOT / "tests/typing/api_0_3_0.py", place)
+    run([sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "api_0_3_0.py"], place)
+    print("wheel: a program written for 0.3.0 passes mypy", flush=True)
+
+
+def check_lowest(wheel: Path, venv: Path) -> None:
+    """Check the wheel with the lowest allowed version of each direct dependency, extras included."""
+    install = [sys.executable, "-m", "uv", "pip", "install", "--python", str(venv_python(venv))]
+    lowest = ["--resolution", "lowest-direct", "--all-extras", "--requirements", str(ROOT / "pyproject.toml")]
+    run([*install, *lowest, str(wheel)], venv.parent)
+    smoke_test(venv, "lowest dependencies")
+    check_imports(venv)
+
+
+def check_git(venv: Path) -> None:
+    """Check an installation of the current commit from a git URL."""
+    commit = run(["git", "rev-parse", "HEAD"], ROOT).strip()
+    quick_install(venv, [f"redrive[console] @ git+{ROOT.as_uri()}@{commit}"], cwd=venv.parent)
+    smoke_test(venv, "git URL")
+
+
 def main() -> int:
-    """Exit status: 0 when the wheel is whole and works."""
-    version = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]["version"]
+    """Return 0 if every installation works."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--python", type=Path, default=Path(sys.executable), help="interpreter to install for")
+    parser.add_argument("--lowest", action="store_true", help="use the lowest allowed dependencies, not the lock")
+    parser.add_argument("--git", action="store_true", help="also install the current commit from a git URL")
+    options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="redrive-wheel-") as scratch:
-        place = Path(scratch)
-        run([sys.executable, "-m", "build", "--no-isolation", "--outdir", str(place / "dist"), str(ROOT)], place)
-        (wheel,) = (place / "dist").glob("*.whl")
-        with zipfile.ZipFile(wheel) as archive:
-            problems = missing_and_extra(set(archive.namelist()), ROOT)
-        if problems:
-            raise SystemExit("\n".join(f"wheel: {problem}" for problem in problems))
-        venv, elsewhere = place / "venv", place / "elsewhere"
-        elsewhere.mkdir()
+        wheel, venv = build(Path(scratch)), Path(scratch, "venv")
         try:
-            make_venv(Path(sys.executable), venv)
-            quick_install(venv, [str(wheel)], cwd=elsewhere)
+            make_venv(options.python, venv)
+            (check_lowest if options.lowest else check_locked)(wheel, venv)
+            if options.git:
+                make_venv(options.python, venv)
+                check_git(venv)
         except SetupFailed as error:
             fail(str(error))
-        python = str(venv_python(venv))
-        where = run([python, "-I", "-c", "import redrive; print(redrive.__file__)"], elsewhere).strip()
-        if not Path(where).resolve().is_relative_to(venv.resolve()):
-            raise SystemExit(f"wheel: redrive came from {where}, not from the wheel")
-        said = run([str(venv / "bin" / "redrive"), "--version"], elsewhere)
-        if version not in said:
-            raise SystemExit(f"wheel: `redrive --version` said {said.strip()!r}; pyproject.toml says {version}")
-        shutil.copy(ROOT / "tests" / "wheel_smoke.py", elsewhere)
-        print(f"wheel: {run([python, '-I', 'wheel_smoke.py'], elsewhere).strip()}")
-        print(run([python, "-I", str(ROOT / "tools" / "check_slim.py")], elsewhere).strip())
-        print(f"wheel: ok, {wheel.name} is whole and works without src")
+    print(f"wheel: ok, {wheel.name}")
     return 0
 
 
