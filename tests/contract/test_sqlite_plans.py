@@ -123,7 +123,7 @@ def names_used() -> set[str]:
         "sqlite/writer",
         "sqlite/ledger",
     )
-    for module in (*own, "close", "reap"):
+    for module in (*own, "lifecycle/close", "lifecycle/reap"):
         found |= set(re.findall(r'sql\("(\w+)"\)', root.joinpath(f"{module}.py").read_text(encoding="utf-8")))
     return found
 
@@ -140,7 +140,7 @@ def test_no_hot_statement_scans_a_table_or_sorts(ledger_file: Path) -> None:
         for step in plan(ledger_file, name):
             assert "TEMP B-TREE" not in step, f"{name}: {step}"
             scan = re.match(r"SCAN (?!\()(\S+)(?: USING (?:COVERING )?INDEX (\S+))?", step)
-            if scan is None or "VIRTUAL TABLE" in step or "CONSTANT ROW" in step or scan[1] in SMALL:
+            if scan is None or re.search("VIRTUAL TABLE|CONSTANT ROW|VALUES CLAUSE", step) or scan[1] in SMALL:
                 continue
             # What is leased now is bounded by the workers' slots.
             assert scan[2] == "delivery_state_leased", f"{name}: {step}"
@@ -215,6 +215,11 @@ def test_looking_for_something_to_reap_reads_only_what_has_run_out(ledger_file: 
     found = " ".join(plan(ledger_file, "reap_due"))
     assert "INDEX delivery_state_leased (leased_until<?)" in found
     assert "INDEX delivery_state_deadline (deadline_at<?)" in found
+
+
+def test_backlog_summaries_seek_by_their_whole_key(ledger_file: Path) -> None:
+    assert "(route,lane,share,flow)>(?,?,?,?)" in " ".join(plan(ledger_file, "due_flows"))
+    assert "delivery_state_deadline" not in " ".join(plan(ledger_file, "envelopes"))
 
 
 @pytest.mark.promise("worker-start-is-cheap")

@@ -1,9 +1,9 @@
 """Old module paths behave like the modules that replaced them."""
 
 import pickle
-import subprocess
-import sys
+import runpy
 from importlib import import_module
+from pathlib import Path
 from unittest import mock
 
 import pytest
@@ -41,14 +41,13 @@ def test_pickles_resolve_classes_by_their_old_paths(old: str, name: str) -> None
     assert pickle.loads(f"c{old}\n{name}\n.".encode()) is getattr(import_module(MOVED[old]), name)
 
 
-def test_python_m_runs_the_new_module() -> None:
-    def run(module: str) -> tuple[int, list[bytes]]:
-        done = subprocess.run([sys.executable, "-m", module], input=b"", capture_output=True, timeout=60, check=False)
-        return done.returncode, done.stderr.splitlines()[-1:]
-
-    expected = run("redrive.runtime.isolation")
-    assert expected[0] != 0, "running without arguments fails, whereas a plain import succeeds"
-    assert run("redrive.worker.solo") == expected
+def test_python_m_runs_the_new_module(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    (tmp_path / "new_program.py").write_text("import sys\nsys.exit(f'{__name__} {sys.argv[1]}')\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setitem(MOVED, "redrive.old_program", "new_program")
+    monkeypatch.setattr("sys.argv", ["-m", "argument"])
+    with pytest.raises(SystemExit, match="__main__ argument"):
+        runpy.run_module("redrive.old_program", run_name="__main__", alter_sys=True)
 
 
 def test_an_unknown_module_is_not_found() -> None:

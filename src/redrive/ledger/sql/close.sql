@@ -84,7 +84,7 @@ INSERT INTO attempt (seq, fence, generation, number, worker, started_at, ended_a
                      deferrals, flags)
 SELECT s.seq, s.fence, s.generation, s.attempt, s.leased_by, s.started_at, max(?2, s.started_at),
        j.value & 1099511627775, ?3, ?4, ?5, s.deferrals, ?6
-FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = CAST(j.key AS INTEGER)
+FROM json_each(?1) j CROSS JOIN delivery_state s NOT INDEXED ON s.seq = CAST(j.key AS INTEGER)
 WHERE s.fence = j.value >> 40 AND s.disposition = 1 AND s.leased_until > ?2
 
 -- name: success_states (sqlite)

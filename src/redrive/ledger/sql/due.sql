@@ -204,6 +204,7 @@ LEFT JOIN LATERAL (
 WHERE t.n > 0
 
 -- name: due_flows (sqlite)
+-- Unary plus removes column affinity, which makes newer SQLite versions seek by route only.
 WITH RECURSIVE t (route, lane, share, flow, seq, n) AS (
   VALUES (-9223372036854775808, 0, 0, 0, 0, 0)
   UNION ALL
@@ -211,7 +212,7 @@ WITH RECURSIVE t (route, lane, share, flow, seq, n) AS (
   FROM t CROSS JOIN delivery_state s ON s.seq = (
     SELECT f.seq FROM delivery_state f INDEXED BY delivery_state_fair
     WHERE f.disposition = 0 AND f.hold = 0 AND f.stage = 0
-      AND (f.route, f.lane, f.share, f.flow) > (t.route, t.lane, t.share, t.flow)
+      AND (f.route, f.lane, f.share, f.flow) > (+t.route, +t.lane, +t.share, +t.flow)
     ORDER BY f.route, f.lane, f.share, f.flow LIMIT 1)
   WHERE t.n < ?2
 )

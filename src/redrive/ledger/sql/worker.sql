@@ -187,7 +187,7 @@ SELECT d.handler, d.envelope_version,
          AS policy,
        sum(l.kind = 0), sum(l.kind = 1 AND s.disposition = 0), sum(l.kind = 2), min(d.first_queued_at),
        (SELECT count(*) FROM held), (SELECT count(*) FROM leased), (SELECT count(*) FROM flows)
-FROM live l CROSS JOIN delivery_state s ON s.seq = l.seq CROSS JOIN delivery d ON d.seq = l.seq
+FROM live l CROSS JOIN delivery_state s NOT INDEXED ON s.seq = l.seq CROSS JOIN delivery d ON d.seq = l.seq
 WHERE s.disposition <= 1
 GROUP BY d.handler, d.envelope_version, policy
 ORDER BY d.handler, d.envelope_version, policy
