@@ -22,6 +22,13 @@ from tree import is_generated
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
 BASELINE = "35eea32"  # the last released commit before modules were moved
+IMPORT_ALL = """
+import importlib, django.conf
+django.conf.settings.configure(INSTALLED_APPS=["redrive.receiver.django"])
+django.setup()
+for name in {modules}:
+    importlib.import_module(name)
+"""
 
 
 def run(command: list[str], cwd: Path) -> str:
@@ -89,9 +96,10 @@ def smoke_test(venv: Path, source: str, *arguments: str) -> None:
 
 def check_imports(venv: Path) -> None:
     """Import every released module name."""
-    quick_install(venv, ["pytest"], cwd=venv.parent)  # for the pytest plugin
+    quick_install(venv, ["django", "pytest"], cwd=venv.parent)  # the integrations import them
     modules = released_modules()
-    run([str(venv_python(venv)), "-I", "-c", f"import {', '.join(modules)}"], venv.parent)
+    (venv.parent / "import_all.py").write_text(IMPORT_ALL.format(modules=modules), encoding="utf-8")
+    run([str(venv_python(venv)), "-I", "import_all.py"], venv.parent)
     print(f"wheel: imported all {len(modules)} modules of {BASELINE}", flush=True)
 
 
