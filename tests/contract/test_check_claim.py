@@ -4,6 +4,7 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
+import psycopg
 import pytest
 
 from redrive import Redrive
@@ -31,6 +32,16 @@ def test_check_leaves_a_sqlite_ledger_unchanged(tmp_path: Path) -> None:
         before = list(conn.iterdump())
         assert claim_state(url) == "ok"
         assert list(conn.iterdump()) == before
+
+
+def test_check_runs_a_postgres_claim_without_leasing_work(database: str) -> None:
+    url = ledger_with_job(database)
+    with psycopg.connect(url, autocommit=True) as conn:
+        before = conn.execute("TABLE redrive.delivery_state").fetchall()
+        assert claim_state(url) == "ok"
+        assert conn.execute("TABLE redrive.delivery_state").fetchall() == before
+        conn.execute("ALTER TABLE redrive.delivery_state RENAME stage TO renamed")
+        assert claim_state(url) == "failed"
 
 
 @pytest.mark.parametrize(

@@ -150,6 +150,18 @@ def _ledger(conn: psycopg.Connection[Any], url: PostgresUrl, environment: str, u
         yield checks.ok("privileges", f"user {user} has all that a worker needs")
     migrate.check_environment(conn, url, environment)
     yield checks.ok("environment", environment)
+    if not missing and not lacks:
+        yield _claim(conn, url)
+
+
+def _claim(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
+    """Run a worker's claim for a route that no handler has, and roll it back."""
+    try:
+        with translated(url.where), conn.transaction(force_rollback=True):
+            _rows(conn, url, "check_claim")
+    except RedriveError as error:
+        return checks.refused("claim", error)
+    return checks.ok("claim", "ran an empty claim and rolled it back")
 
 
 def _functions(there: install.Installed | None, missing: list[str]) -> Finding:

@@ -9,6 +9,11 @@ FROM {schema}.reserve_2($1::int, $2::text::bigint[], $3::int, $4::int, $5::int, 
                         $9::boolean, $10::text::bigint[], $11::text::int[], $12::text::bigint[], $13::text::int[],
                         $14::text::bigint[], $15::text::bigint[], $16::text::bigint[], $17::text::bigint[], $18::text::bigint[])
 
+-- name: check_claim (postgres)
+-- A claim for `redrive check`. Real routes are never negative, so it leases nothing.
+SELECT info FROM {schema}.reserve_2(0, ARRAY[-1]::bigint[], 1, 0, 0, 1000000, 0, false, false,
+                                    '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}')
+
 -- name: reserve_without (postgres)
 -- See reserve_without_1: reserve, and $19 [[handler, destination], ...] (JSON)
 SELECT seq, delivery_id, handler, tenant, scope, destination, generation, attempt, max_attempts, deadline_at, fence,
