@@ -109,9 +109,10 @@ def translate(exc: sqlite3.Error, path: Path) -> LedgerError | NotFound:
 
 def _missing(path: Path) -> bool:
     try:
-        return not path.exists()
-    except OSError:
-        return False  # a folder that may not be entered: nobody can say
+        path.stat()  # Path.exists() hides permission errors in newer Python versions
+    except OSError as error:
+        return isinstance(error, FileNotFoundError | NotADirectoryError)
+    return False
 
 
 def connect_ledger(path: Path) -> sqlite3.Connection:
