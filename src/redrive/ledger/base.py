@@ -1,4 +1,4 @@
-"""What a ledger is to the rest of redrive, whichever database keeps it."""
+"""The interface that the SQLite and PostgreSQL ledgers implement."""
 
 from __future__ import annotations
 
@@ -13,14 +13,15 @@ from redrive.ledger.tx import Operation, Tx
 T = TypeVar("T")
 R = TypeVar("R")
 FanOutOf = Callable[[Tx, Sequence[NewEvent]], Sequence[Sequence[NewDelivery]]]
-"""The deliveries of each event, asked inside the transaction; for a ledger that does not fan out by itself."""
+"""Callback that returns each event's deliveries. Called in the transaction by ledgers that do not fan out in SQL."""
 
 
 @dataclass(frozen=True, slots=True)
 class Order(Generic[R]):
-    """One call's worth of work to accept: all of it or, with one conflict in it, nothing but a note of the conflict.
+    """The work submitted by one enqueue or publish call.
 
-    ``path`` and ``producer`` say where the call came from, for the list of repeats.
+    An order is atomic: if one item conflicts, only the conflict is recorded. ``path`` and ``producer`` identify the
+    caller in the log of duplicates.
     """
 
     path: str
@@ -29,61 +30,61 @@ class Order(Generic[R]):
 
 @dataclass(frozen=True, slots=True)
 class Accept(Order[list[Enqueued]]):
-    """Deliveries to accept; one result each, in order."""
+    """An order to enqueue deliveries. Produces one result per item, in order."""
 
     items: Sequence[NewDelivery]
 
 
 @dataclass(frozen=True, slots=True)
 class Publish(Order[list[Published]]):
-    """Events to accept, each with its fan-out, which the first publish freezes; one result each, in order."""
+    """An order to publish events, with one result per event. An event's first publish fixes its destinations."""
 
     events: Sequence[NewEvent]
     fan_out: FanOutOf
 
 
 class Ledger(WorkLedger, Protocol):
-    """The authority. Usable from any thread and any event loop; every writing method is one durable transaction."""
+    """A ledger connection, safe to use from any thread or event loop. Each write is one durable transaction."""
 
     environment: str
 
     @property
     def where(self) -> str:
-        """The ledger, for people: never with a password."""
+        """The ledger's location for display, without the password."""
         ...
 
     def close(self) -> None:
         """Finish queued writes and close every connection."""
         ...
 
-    # Accepting. ``rejected`` are refused calls by error code, counted with the same write.
+    # Enqueueing. ``rejected`` counts earlier rejected calls by error code and is stored in the same write.
 
     def take(self, order: Order[R], rejected: Mapping[str, int]) -> R:
-        """Accept an order; when this returns it is durable. From a thread that may block."""
+        """Store an order and block until it is durable."""
         ...
 
     async def take_async(self, order: Order[R], rejected: Mapping[str, int]) -> R:
-        """As :meth:`take`, without blocking the event loop."""
+        """Store an order like :meth:`take`, without blocking the event loop."""
         ...
 
     def take_in(self, connection: Any, order: Order[R]) -> R:
-        """Accept an order inside the caller's own transaction, to be rolled back with it.
+        """Store an order in the caller's transaction, so that both commit or roll back together.
 
-        Raises :class:`~redrive.errors.InvalidInput` for a connection to another database, one without a transaction,
-        or an async one.
+        Raises :class:`~redrive.errors.InvalidInput` if the connection is async, has no transaction or points to another
+        database.
         """
         ...
 
     async def take_in_async(self, connection: Any, order: Order[R]) -> R:
-        """As :meth:`take_in`, on an async connection."""
+        """Store an order in the caller's transaction on an async connection. See :meth:`take_in`."""
         ...
 
     def take_own(self, tx: Tx, now: int, order: Order[R]) -> R:
-        """Accept an order of the engine's own in an open transaction: all of it, or, on a conflict, nothing."""
+        """Store an internally generated order in an open transaction. One conflict rejects the whole order."""
         ...
 
     def accept_own(self, tx: Tx, now: int, items: Sequence[NewDelivery]) -> list[Enqueued]:
-        """Accept deliveries of the engine's own making in an open transaction, each by itself, over any ceiling."""
+        """Enqueue internally generated deliveries independently of each other, ignoring queue depth limits."""
         ...
 
     # Transactions for the layers above: registry, operator decisions, reads.
@@ -93,7 +94,7 @@ class Ledger(WorkLedger, Protocol):
         ...
 
     def transact_sync(self, operation: Operation[T], point: str = "operator") -> T:
-        """As :meth:`transact`, from a thread that may block."""
+        """Run ``operation(tx, now)`` in one write transaction and block until it is durable."""
         ...
 
     def run_in(self, connection: Any, operation: Operation[T]) -> T:
@@ -101,7 +102,7 @@ class Ledger(WorkLedger, Protocol):
         ...
 
     async def run_in_async(self, connection: Any, operation: Operation[T]) -> T:
-        """As :meth:`run_in`, on an async connection."""
+        """Run ``operation(tx, now)`` in the caller's transaction on an async connection."""
         ...
 
     def read_sync(self, query: Callable[[Any], T]) -> T:
@@ -109,28 +110,28 @@ class Ledger(WorkLedger, Protocol):
         ...
 
     def peek_sync(self, query: Callable[[Any], T]) -> T:
-        """As :meth:`read_sync`, for one cheap statement, or a few that need not agree."""
+        """Run a cheap read-only ``query(tx)`` whose statements do not need a shared snapshot."""
         ...
 
     async def read(self, query: Callable[[Any], T]) -> T:
-        """As :meth:`read_sync`, without blocking the event loop."""
+        """Run ``query(tx)`` on one consistent snapshot, without blocking the event loop."""
         ...
 
     def extend_sync(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> Extended:
-        """As ``extend``, from the heartbeat's thread."""
+        """Extend a worker's leases. This is the blocking form of ``extend``, for the heartbeat thread."""
         ...
 
     def subscribe(self, listener: Callable[[], None]) -> Callable[[], None]:
-        """Call ``listener``, from any thread, when there may be new work; returns what ends that."""
+        """Call ``listener``, from any thread, when there may be new work. Return a function that unsubscribes."""
         ...
 
     def check_structure(self) -> list[str]:
-        """What the database itself finds wrong with the ledger's storage."""
+        """Run the database's own integrity checks and return the problems found."""
         ...
 
     def repair_clock(self, operation: Callable[[Tx, int, int], T]) -> T:
-        """Run ``operation(tx, ledger time, this host's time)`` and go on from this host's clock if it set it back.
+        """Run ``operation(tx, ledger_time, host_time)``. If it rewinds ledger time, continue from the host clock.
 
-        Raises :class:`~redrive.errors.InvalidInput` where ledger time is not this host's to set.
+        Raises :class:`~redrive.errors.InvalidInput` if ledger time comes from a database server.
         """
         ...

@@ -1,6 +1,6 @@
-"""The connections that callers hand in: what each one is, and what is said of one that cannot be used.
+"""Type detection and validation for database connections passed in by the application.
 
-No driver is imported for it: whoever hands one in has imported it already.
+Connections are recognised by class name, so no driver has to be imported.
 """
 
 from __future__ import annotations
@@ -11,22 +11,21 @@ from redrive.errors import InvalidInput
 
 
 def kinds_of(connection: Any) -> frozenset[str]:
-    """The names of the classes that a connection is of, as ``psycopg.Connection``: package and class.
+    """Return the names of the connection's class and its bases, such as ``psycopg.Connection``.
 
-    A stand-in (Django's for a thread's connection, a pool's, a tracer's) is of its own classes and of those that it
-    says it is.
+    For a proxy (from Django, a pool or a tracer), this includes the classes that it reports through ``__class__``.
     """
     classes = (*type(connection).__mro__, *connection.__class__.__mro__)
     return frozenset(f"{kind.__module__.partition('.')[0]}.{kind.__name__}" for kind in classes)
 
 
 def is_of(package: str, kinds: frozenset[str]) -> bool:
-    """Whether one of the classes is of that package."""
+    """Return whether any of the class names belongs to ``package``."""
     return any(kind.startswith(f"{package}.") for kind in kinds)
 
 
 def session_of(connection: Any) -> Any:
-    """The session behind SQLAlchemy's ``scoped_session`` or ``async_scoped_session``; anything else as it is."""
+    """Unwrap a SQLAlchemy ``scoped_session`` or ``async_scoped_session``. Return other objects unchanged."""
     kinds = kinds_of(connection)
     if "sqlalchemy.scoped_session" in kinds or "sqlalchemy.async_scoped_session" in kinds:
         return connection()
@@ -34,33 +33,33 @@ def session_of(connection: Any) -> Any:
 
 
 def await_it() -> InvalidInput:
-    """For an async connection in a synchronous call."""
+    """Build the error for an async connection passed to a synchronous method."""
     return InvalidInput(
         "this is an async connection", param="connection", hint="await the method whose name ends in _async"
     )
 
 
 def not_async() -> InvalidInput:
-    """For a synchronous connection in an async call."""
+    """Build the error for a synchronous connection passed to an async method."""
     return InvalidInput("this is not an async connection", param="connection", hint="call the method without _async")
 
 
 def no_transaction(hint: str) -> InvalidInput:
-    """For a connection that would commit each statement by itself."""
+    """Build the error for a connection in autocommit mode."""
     return InvalidInput(
         "the connection is in autocommit mode and has no open transaction", param="connection", hint=hint
     )
 
 
 def not_a_connection(connection: Any, hint: str) -> InvalidInput:
-    """For anything else."""
+    """Build the error for an object that is not a supported connection."""
     return InvalidInput(
         f"a {type(connection).__name__} is not a connection to the ledger", param="connection", hint=hint
     )
 
 
 def check_django(connection: Any, vendor: str) -> bool:
-    """Whether Django's connection is to a database of ``vendor``. Opens it, and raises unless it has a transaction."""
+    """Return whether a Django connection uses ``vendor``. If so, open it and raise unless it is in a transaction."""
     if connection.vendor != vendor:
         return False
     connection.ensure_connection()
@@ -70,11 +69,11 @@ def check_django(connection: Any, vendor: str) -> bool:
 
 
 def sqlite_autocommits(driver: Any) -> bool:
-    """Whether a driver's connection to SQLite would commit the next statement by itself."""
+    """Return whether a SQLite driver connection would autocommit the next statement."""
     autocommits = driver.isolation_level is None or getattr(driver, "autocommit", None) is True
     return autocommits and not driver.in_transaction
 
 
 def postgres_autocommits(driver: Any) -> bool:
-    """The same of SQLAlchemy's ``dbapi_connection`` to PostgreSQL, whatever driver is behind it."""
+    """Return whether SQLAlchemy's PostgreSQL ``dbapi_connection`` is in autocommit mode, for any driver."""
     return getattr(driver, "autocommit", None) is True or getattr(driver, "isolation_level", None) == "autocommit"

@@ -1,4 +1,4 @@
-"""What ``redrive check`` finds: one line for each thing looked at, and what to do where it is not as it should be."""
+"""Results of ``redrive check``, and the checks that both databases share."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from redrive.ledger.migrate import FINISH, Migration, lacking
 from redrive.ledger.tables.retention import RetentionRules
 
 CLOCK_ALARM_US: Final = 1_000_000
-"""A host whose clock is this far from ledger time is worth a warning: it dates what it logs, and files, wrongly."""
+"""Clock skew from ledger time that triggers a warning, because the host's log and file timestamps become misleading."""
 
 
 class Finding(NamedTuple):
-    """One thing that was looked at. A ``warning`` works, but not as well as it could; what ``failed`` does not."""
+    """The result of one check. ``warning`` means degraded but working; ``failed`` means not working."""
 
     check: str
     value: str
@@ -23,27 +23,27 @@ class Finding(NamedTuple):
 
 
 def ok(check: str, value: object) -> Finding:
-    """Nothing to do."""
+    """Build the result of a check that passed."""
     return Finding(check, str(value), "ok", None)
 
 
 def warning(check: str, value: object, advice: str) -> Finding:
-    """It works; ``advice`` says how it would work better."""
+    """Build a warning, with ``advice`` on how to resolve it."""
     return Finding(check, str(value), "warning", advice)
 
 
 def failed(check: str, value: object, advice: str | None) -> Finding:
-    """It does not work; ``advice`` says what to do."""
+    """Build the result of a failed check, with ``advice`` on how to fix it."""
     return Finding(check, str(value), "failed", advice)
 
 
 def refused(check: str, error: RedriveError) -> Finding:
-    """An error as a finding."""
+    """Convert an error to a failed check."""
     return failed(check, error.message, error.hint)
 
 
 def schema(known: Sequence[Migration], version: int) -> Iterator[Finding]:
-    """What is to be said of a ledger's schema ``version``."""
+    """Compare the ledger's schema ``version`` with the migrations in this release."""
     if version == 0:
         yield failed("schema", "there is no ledger yet", "run: redrive init")
         return
@@ -62,14 +62,17 @@ def schema(known: Sequence[Migration], version: int) -> Iterator[Finding]:
 
 
 def retention(rules: RetentionRules | None) -> Finding:
-    """How long what has ended is kept, and the deduplication window that follows."""
+    """Report the ledger retention periods and the resulting deduplication window."""
     if rules is None or rules.shortest is None:
         return ok("retention", f"off: nothing is taken; {RetentionRules().window}")
     return ok("retention", f"{rules}; {rules.window}")
 
 
 def clock(difference_us: int, margin_us: int, which: str) -> Finding:
-    """How far this host's clock is ahead of ``which`` (negative: behind), known to ``margin_us``."""
+    """Check the host's clock skew against the clock named ``which``.
+
+    ``difference_us`` is positive if the host is ahead. ``margin_us`` is the measurement error.
+    """
     value = f"{difference_us / 1e6:+.3f} s against {which} (±{margin_us / 1e6:.3f} s)"
     if abs(difference_us) - margin_us <= CLOCK_ALARM_US:
         return ok("clock", value)

@@ -1,10 +1,12 @@
-"""The migration rules, whichever database: numbered ``.sql`` files, each applied once, in order, and never again.
+"""Migration rules shared by both databases. Migrations are numbered ``.sql`` files, applied once and in order.
 
-A library in a user's database brings its own small runner rather than meeting the user's. A step whose header says
-``-- breaking`` belongs to the second phase (contract): releases that do not know it must keep away. Every other step
-(expand) only adds, and leaves older releases working. So a fleet is deployed without a pause: ``redrive migrate``
-applies the steps before the first pending breaking one, workers are replaced one by one, and ``redrive migrate
---finish`` applies the rest. A release works on a ledger that lacks nothing but breaking steps.
+redrive has its own small runner so that it does not interfere with the application's migration tool. It follows the
+expand/contract pattern. A migration marked ``-- breaking`` belongs to the second (contract) phase and locks out
+releases that predate it. All other migrations are additive, so older releases keep working.
+
+To deploy without downtime, run ``redrive migrate``, which stops before the first pending breaking migration. Then
+replace the workers one by one and run ``redrive migrate --finish``. A release can use a ledger on which only breaking
+migrations are pending.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ _RELEASED: Final = re.compile(r"^-- released with functions: sha256 ([0-9a-f]{64
 
 @dataclass(frozen=True, slots=True)
 class Migration:
-    """One numbered step of the schema."""
+    """One numbered schema migration."""
 
     version: int
     name: str
@@ -38,34 +40,34 @@ class Migration:
 
     @property
     def digest(self) -> str:
-        """SHA-256 of the file, so that an edited migration is noticed.
+        """SHA-256 of the file, used to detect edited migrations.
 
-        Steps up to 0.3.0 held functions, which stand elsewhere now. Ledgers go on knowing them by the digest that was
-        released, which their first line says: an earlier release refuses to migrate a ledger with another one.
+        Migrations up to 0.3.0 contained functions that have since moved. Their first line gives the digest of the
+        released file, which is used instead because older releases refuse to migrate a ledger with different digests.
         """
         released = _RELEASED.match(self.text)
         return released[1] if released else hashlib.sha256(self.text.encode()).hexdigest()
 
     @property
     def breaking(self) -> bool:
-        """Whether releases that do not know this step must keep away: a step of the second phase."""
+        """Whether this migration locks out older releases and therefore belongs to the second phase."""
         return any(line.strip() == "-- breaking" for line in self.text.splitlines())
 
     @property
     def label(self) -> str:
-        """``0001_ledger``, as the file is called; of the functions their name alone."""
+        """The file's stem, such as ``0001_ledger``. The entry that installs functions has no number."""
         return f"{self.version:04}_{self.name}" if self.version else self.name
 
 
 class Pending(NamedTuple):
-    """What would be done to a ledger: ``todo`` now, ``held`` with ``finish``."""
+    """Pending migrations: ``todo`` can be applied now, and ``held`` requires ``finish``."""
 
     todo: tuple[Migration, ...]
     held: tuple[Migration, ...]
 
 
 class RunningWorker(NamedTuple):
-    """A worker that was seen lately and has not stopped."""
+    """A worker that has a recent heartbeat and has not stopped."""
 
     host: str
     pid: int
@@ -74,7 +76,7 @@ class RunningWorker(NamedTuple):
 
 @cache
 def load(package: str) -> tuple[Migration, ...]:
-    """Every step in a dialect's package, in order. A number is missing where a step held nothing but functions."""
+    """Load a dialect's migrations in order. Migrations that contained only functions left gaps in the numbering."""
     found = []
     for entry in files(package).joinpath("migrations").iterdir():
         if entry.name.endswith(".sql"):
@@ -87,7 +89,7 @@ def load(package: str) -> tuple[Migration, ...]:
 
 
 def lacking(known: Sequence[Migration], version: int, *, finish: bool = False) -> Pending:
-    """What a ledger with schema ``version`` lacks. A new one (0) gets everything at once: no worker is on it."""
+    """Return the migrations pending at ``version``. A new ledger (0) has no workers, so it gets both phases at once."""
     pending = tuple(step for step in known if step.version > version)
     if finish or version == 0:
         return Pending(pending, ())
@@ -96,7 +98,7 @@ def lacking(known: Sequence[Migration], version: int, *, finish: bool = False) -
 
 
 def check_usable(known: Sequence[Migration], version: int, where: str) -> None:
-    """Raises :class:`LedgerVersion` when the ledger lacks a step that this release's code needs."""
+    """Raise :class:`LedgerVersion` if the ledger lacks a migration that this release requires."""
     needed = max(step.version for step in known if not step.breaking or step.version == 1)
     if version >= needed:
         return
@@ -107,7 +109,7 @@ def check_usable(known: Sequence[Migration], version: int, where: str) -> None:
 
 
 def refuse_newer(breaking: int | None, version: int, where: str) -> None:
-    """Raises :class:`LedgerVersion` when ``breaking``, a step this release does not know, was applied."""
+    """Raise :class:`LedgerVersion` if ``breaking``, the number of an applied but unknown breaking migration, is set."""
     if breaking is not None:
         raise LedgerVersion(
             f"ledger {where} has schema {version}; step {breaking} is not compatible with this release",
@@ -117,9 +119,9 @@ def refuse_newer(breaking: int | None, version: int, where: str) -> None:
 
 
 def check_running(tx: Tx, where: str) -> None:
-    """Raises :class:`LedgerVersion` once a step was applied that this running release must keep away from.
+    """Raise :class:`LedgerVersion` if a newer release has applied a breaking migration.
 
-    One read of a table of a few rows: cheap enough for every heartbeat.
+    This reads one small table, so it is cheap enough to run on every heartbeat.
     """
     known = load(f"redrive.ledger.{tx.dialect}")[-1].version
     breaking: int | None = tx.rows(sql("migration_breaking"), (known,))[0][0]
@@ -127,7 +129,7 @@ def check_running(tx: Tx, where: str) -> None:
 
 
 def check_record(known: Sequence[Migration], recorded: Iterable[Sequence[object]], where: str) -> None:
-    """Raises :class:`LedgerCorrupt` when a recorded (version, name, digest) is not what this release would apply."""
+    """Raise :class:`LedgerCorrupt` if a recorded (version, name, digest) differs from this release's migration."""
     by_version: dict[object, Migration] = {step.version: step for step in known}
     for version, name, digest in recorded:
         step = by_version.get(version)
@@ -139,7 +141,7 @@ def check_record(known: Sequence[Migration], recorded: Iterable[Sequence[object]
 
 
 def check_environment(found: str | None, environment: str, where: str) -> None:
-    """Raises :class:`EnvironmentMismatch` unless the ledger is stamped with ``environment``."""
+    """Raise :class:`EnvironmentMismatch` unless the ledger belongs to ``environment``."""
     if found is None:
         raise LedgerCorrupt(f"ledger {where} has lost its own name")
     if found != environment:
@@ -151,7 +153,7 @@ def check_environment(found: str | None, environment: str, where: str) -> None:
 
 
 def refuse_older(workers: Iterable[RunningWorker], release: str, where: str) -> None:
-    """Raises :class:`Conflict` naming the live workers that run an older release than ``release``."""
+    """Raise :class:`Conflict`, naming the workers, if any live worker is older than ``release``."""
     old = [worker for worker in workers if is_older(worker.version, release)]
     if not old:
         return
@@ -165,7 +167,7 @@ def refuse_older(workers: Iterable[RunningWorker], release: str, where: str) -> 
 
 
 def is_older(version: str, release: str) -> bool:
-    """Whether ``version`` comes before ``release``. One that cannot be read counts as older."""
+    """Return whether ``version`` precedes ``release``. An unparsable version counts as older."""
     if version == release:
         return False
     mine, other = _order(version), _order(release)
@@ -183,7 +185,7 @@ def _order(version: str) -> tuple[tuple[int, ...], int, int] | None:
 
 
 def literal(value: object) -> str:
-    """A value of a statement's parameter, written out for a script that a person runs."""
+    """Format a parameter as a SQL literal for an exported migration script."""
     if value is None:
         return "NULL"
     if isinstance(value, bool):

@@ -1,6 +1,6 @@
-"""Creating, migrating, checking and opening the ledger that a URL names; drivers are loaded when one is named.
+"""Create, migrate, check and open a ledger by URL. Database drivers are imported on demand.
 
-Every function raises :class:`~redrive.errors.ConfigError` for a URL that is none. No message holds a password.
+An invalid URL raises :class:`~redrive.errors.ConfigError`. Error messages never contain a password.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ def create(
     finish: bool = False,
     force: bool = False,
 ) -> list[Migration]:
-    """Create the ledger, or bring an existing one to this release's schema; returns the steps applied.
+    """Create the ledger or migrate it to this release's schema, and return the migrations applied.
 
-    Safe to repeat, at any time and by many at once. Steps of the second phase (``Migration.breaking``) are applied to
-    a new ledger, and to an existing one with ``finish``, which raises :class:`~redrive.errors.Conflict` while workers
-    of an older release are live, unless ``force`` is given. ``clock`` (microseconds UTC) is for tests.
+    This is idempotent and safe to run concurrently. Breaking migrations are always applied to a new ledger, but to an
+    existing one only with ``finish``. That raises :class:`~redrive.errors.Conflict` while workers of an older release
+    are running, unless ``force`` is set. ``clock`` (microseconds UTC) is for tests.
     """
     if is_postgres(url):
         from redrive.ledger.postgres import migrate as postgres
@@ -53,10 +53,10 @@ def create(
 
 
 def pending(url: str) -> Pending:
-    """What an existing ledger lacks of this release's schema: the steps of ``migrate``, and those of ``--finish``.
+    """Return an existing ledger's pending migrations, split between ``migrate`` and ``migrate --finish``.
 
-    Raises :class:`~redrive.errors.NotFound` where there is nothing to migrate, and a
-    :class:`~redrive.errors.LedgerError` where it is something else or too new.
+    Raises :class:`~redrive.errors.NotFound` if the ledger does not exist, and :class:`~redrive.errors.LedgerError` if
+    the database is not a ledger or its schema is too new.
     """
     if is_postgres(url):
         from redrive.ledger.postgres import migrate as postgres
@@ -72,7 +72,7 @@ def pending(url: str) -> Pending:
 
 
 def script(url: str, environment: str, finish: bool = False, force: bool = False) -> str:
-    """The SQL that :func:`create` would run, for a person to read or to run instead; '' when nothing is pending."""
+    """Return the SQL that :func:`create` would run, for review or manual use. Empty if nothing is pending."""
     if is_postgres(url):
         from redrive.ledger.postgres import migrate as postgres
 
@@ -88,7 +88,7 @@ def script(url: str, environment: str, finish: bool = False, force: bool = False
 
 
 def drop(url: str) -> None:
-    """Drop a ledger's tables, on PostgreSQL its whole schema, and ask nobody: for tests."""
+    """Drop a ledger's tables (on PostgreSQL, its whole schema) without confirmation. Intended for tests."""
     if is_postgres(url):
         from redrive.ledger.postgres.statements import text_of
 
@@ -100,12 +100,12 @@ def drop(url: str) -> None:
 
     file = path_of(url)
     with GATE, closing(connect(file)) as own:
-        if identify(own, file):  # else tables of such names are an application's
+        if identify(own, file):  # otherwise, tables with these names belong to the application
             own.executescript(texts("sqlite")["schema_drop"])
 
 
 def look(url: str, environment: str) -> Iterator[Finding]:
-    """What is worth knowing of the ledger and the way to it. Changes nothing."""
+    """Run read-only checks on the ledger and the connection to it."""
     if is_postgres(url):
         from redrive.ledger.postgres import checks as postgres
 
@@ -116,7 +116,7 @@ def look(url: str, environment: str) -> Iterator[Finding]:
 
 
 def backup(url: str, environment: str, copy: Path) -> None:
-    """Copy a SQLite ledger to a new file, while others work on it. PostgreSQL has programs of its own for that."""
+    """Copy a live SQLite ledger to a new file. For PostgreSQL, use ``pg_dump``."""
     if is_postgres(url):
         schema = _parsed(url).schema
         raise InvalidInput(
@@ -130,7 +130,7 @@ def backup(url: str, environment: str, copy: Path) -> None:
 
 
 def open_ledger(url: str, environment: str, clock: Callable[[], int] | None = None) -> Ledger:
-    """The ledger of ``environment`` at ``url``; it must exist and be one that this release can use."""
+    """Open the existing ledger at ``url``. It must belong to ``environment`` and be compatible with this release."""
     if is_postgres(url):
         check_url(url)
         from redrive.ledger.postgres.ledger import PostgresLedger
@@ -146,12 +146,12 @@ def open_ledger(url: str, environment: str, clock: Callable[[], int] | None = No
 
 
 def is_postgres(url: str) -> bool:
-    """Whether the URL names a PostgreSQL ledger."""
+    """Return whether the URL refers to a PostgreSQL ledger."""
     return _SCHEME.match(url) is not None
 
 
 def check_url(url: str) -> None:
-    """Raises :class:`ConfigError` unless the URL can name a ledger and its driver is installed. Connects to nothing."""
+    """Raise :class:`ConfigError` if the URL is invalid or its driver is not installed. Does not connect."""
     if is_postgres(url):
         _parsed(url)
         return
@@ -161,8 +161,8 @@ def check_url(url: str) -> None:
 
 
 def where(url: str) -> str:
-    """The URL without what could be a password, for people and logs. Never raises."""
-    if url.startswith(("http://", "https://")):  # of the API
+    """Return the URL with any password removed, for messages and logs. Never raises."""
+    if url.startswith(("http://", "https://")):  # a REST API URL
         return f"{url.partition('://')[0]}://{url.partition('://')[2].partition('/')[0].rpartition('@')[2]}"
     if not is_postgres(url):
         return url if url.startswith("sqlite:") else "(not a ledger's URL)"
@@ -175,7 +175,7 @@ def where(url: str) -> str:
 
 
 def path(url: str) -> str | None:
-    """The file that a SQLite ledger's URL names; None for a server's."""
+    """Return the file path of a SQLite ledger, or None for PostgreSQL."""
     if is_postgres(url):
         return None
     from redrive.ledger.sqlite.connect import path_of
@@ -184,20 +184,21 @@ def path(url: str) -> str | None:
 
 
 def located(url: str) -> str:
-    """The URL with a relative file by its full path, seen from where the process is now. Never raises."""
+    """Return the URL with a relative SQLite path resolved against the working directory. Never raises."""
     if is_postgres(url):
         return url
     from redrive.ledger.sqlite.connect import path_of
 
-    with suppress(ConfigError, OSError):  # said when it is opened, and no current folder is no reason either
+    with suppress(ConfigError, OSError):  # an invalid URL or missing working directory is reported on open
         return f"sqlite:///{quote(str(path_of(url).absolute()))}"
     return url
 
 
 def found(url: str, before: str) -> str:
-    """As :func:`located`; but for a daemon, which has gone to ``/``, ``before``, if its file is there and none here.
+    """Resolve the URL like :func:`located`, with a fallback for daemons. Never raises.
 
-    Anywhere else a file that is missing is an error to be told: work in another one would not be found. Never raises.
+    If the process has moved to ``/`` and the file exists only at the previously resolved URL ``before``, return that.
+    In any other directory a missing file must be an error, since work written to another file would be overlooked.
     """
     here = located(url)
     if here == before or is_postgres(url):
@@ -211,7 +212,10 @@ def found(url: str, before: str) -> str:
 
 
 def begin_anew(url: str) -> None:
-    """In a forked child, whether or not the ledger was open: settle what connections of the application's own left."""
+    """In a forked child, reacquire the file locks of inherited SQLite connections.
+
+    This is needed even if the ledger was never opened, because the application may have its own connections.
+    """
     if not is_postgres(url):
         from redrive.ledger.sqlite.connect import path_of
         from redrive.ledger.sqlite.inherited import hold_inherited_locks
@@ -221,7 +225,7 @@ def begin_anew(url: str) -> None:
 
 
 def same(one: str, other: str) -> bool:
-    """Whether two URLs name the same ledger, as far as their text says."""
+    """Return whether two URLs refer to the same ledger, without connecting."""
     return _identity(one) == _identity(other)
 
 
@@ -241,7 +245,7 @@ def _parsed(url: str) -> PostgresUrl:
     try:
         psycopg.conninfo.conninfo_to_dict(parsed.conninfo)
     except psycopg.Error:
-        # libpq's own message would repeat the part that it cannot read, which may be the password.
+        # libpq's message would quote the invalid part, which may be the password.
         raise ConfigError(
             "the ledger URL cannot be used: libpq cannot read it",
             param="ledger",

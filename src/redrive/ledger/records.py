@@ -1,9 +1,9 @@
-"""What people see of the ledger: plain records, made from rows, that print themselves as JSON.
+"""Read-only records built from ledger rows.
 
-Inside a record a time is integer microseconds UTC in a field named ``at`` or ``..._at``, and a length of time
-is integer microseconds in a field named ``..._us``. :meth:`Record.as_dict` gives the JSON shape: times as
-ISO-8601 UTC with six decimals and ``Z``, lengths as they are, IDs as text, and no integer beyond 2**53 (a
-policy's version is text). No record holds a payload, a header or a response body.
+Fields named ``at`` or ``..._at`` are timestamps in integer microseconds UTC. Fields named ``..._us`` are durations in
+integer microseconds. :meth:`Record.as_dict` converts timestamps to ISO 8601 with six decimals and ``Z``, and leaves
+durations unchanged. IDs and policy versions are strings, so no integer exceeds 2**53. Records never contain a payload,
+a header or a response body.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from redrive.ledger.times import span as span
 
 
 def flag_words(flags: int) -> tuple[str, ...]:
-    """The flags of an attempt as words: ``late``, ``receiver_duplicate``, ..."""
+    """Return the names of an attempt's flags, such as ``late`` and ``receiver_duplicate``."""
     return tuple(str(flag.name).lower() for flag in Flag if flag and flags & flag)
 
 
 def hold_word(hold: int) -> str | None:
-    """Why a waiting delivery is not offered to workers, or None."""
+    """Return the name of a hold reason, or None if the delivery is not held."""
     return None if hold == Hold.NONE else Hold(hold).name.lower()
 
 
@@ -42,18 +42,18 @@ def _plain(name: str, value: Any) -> Any:
 
 
 class Record:
-    """Base of the records on this page."""
+    """Base class for records that can be serialized as JSON."""
 
     __slots__ = ()
 
     def as_dict(self) -> dict[str, Any]:
-        """The record as JSON takes it."""
+        """Return the record as a JSON-serializable dictionary, with timestamps in ISO 8601."""
         return {f.name: _plain(f.name, getattr(self, f.name)) for f in fields(self)}  # type: ignore[arg-type]
 
 
 @dataclass(frozen=True, slots=True)
 class DeliveryView(Record):
-    """One delivery as it stands."""
+    """The current state of a delivery. Timestamps are in microseconds UTC."""
 
     id: str
     handler: str
@@ -68,7 +68,7 @@ class DeliveryView(Record):
     hold: str | None
     generation: int
     attempt: int
-    """Attempts charged in this generation, the open one included."""
+    """Attempts counted against the retry budget since the enqueue or latest replay, including a running one."""
     max_attempts: int
     deadline_at: int
     available_at: int
@@ -77,29 +77,29 @@ class DeliveryView(Record):
     priority: int
     last_category: str | None
     ambiguous: bool
-    """An effect may exist that nobody has confirmed or ruled out."""
+    """Whether an attempt may have taken effect without that being confirmed or ruled out."""
     cancel_requested: bool
     deferrals: int
-    """Leases that cost nothing, since the last attempt."""
+    """Number of times since the last attempt that the delivery was claimed and returned without using an attempt."""
     first_queued_at: int
     first_due_at: int
     content_type: str
     envelope_version: int
     policy_version: str
     worker: str | None
-    """Who holds the lease, while there is one."""
+    """Name of the worker that holds the lease, if any."""
     started_at: int | None
     lease_expires_at: int | None
     effect: str = Verdict.NONE
-    """``none``, ``in_doubt`` or ``applied``: whether its effect may exist (``redrive.domain.effect``)."""
+    """Whether the delivery has taken effect: ``none``, ``in_doubt`` or ``applied``. See ``redrive.domain.effect``."""
     last_error: str | None = None
-    """The class of the exception behind :attr:`last_category`."""
+    """Name of the exception class that caused :attr:`last_category`, if any."""
     last_status: int | None = None
-    """... or the status that it was answered with."""
+    """HTTP status that caused :attr:`last_category`, if any."""
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
-        """From the columns of the statement ``show``, in its order."""
+        """Build the record from a row of the ``show`` statement."""
         (delivery_id, handler, tenant, scope, destination, key, event_id, event_type, event_key, *rest) = row
         (disposition, hold, generation, attempt, max_attempts, deadline_at, available_at, fence, *rest) = rest
         (lane, priority, category, ambiguous, cancel, deferrals, queued, due, content_type, *rest) = rest
@@ -141,7 +141,7 @@ class DeliveryView(Record):
 
 @dataclass(frozen=True, slots=True)
 class AttemptView(Record):
-    """One attempt that has ended."""
+    """A completed attempt. Timestamps are in microseconds UTC."""
 
     id: str
     number: int
@@ -151,25 +151,25 @@ class AttemptView(Record):
     started_at: int
     ended_at: int
     duration_us: int
-    """By the worker's monotonic clock."""
+    """Duration in microseconds, measured by the worker's monotonic clock."""
     outcome: str
     category: str
     status: int | None
     retry_after_us: int | None
-    """What the target asked for."""
+    """Retry delay that the destination requested, in microseconds."""
     next_at: int | None
-    """The retry that this attempt scheduled."""
+    """Time of the retry scheduled after this attempt, if any."""
     deferrals: int
-    """Leases that cost nothing, between the attempt before and this one."""
+    """Number of times since the previous attempt that the delivery was claimed and returned without using one."""
     flags: tuple[str, ...]
     excerpt: str | None
-    """A part of the answer, where an operator asked for it."""
+    """Excerpt of the response body, if an operator has enabled excerpts."""
     error: str | None = None
-    """The class of the exception that ended it: ``KeyError``, ``stripe.CardError``."""
+    """Name of the exception class that ended the attempt, such as ``KeyError`` or ``stripe.CardError``."""
 
     @classmethod
     def from_row(cls, delivery: bytes, row: Sequence[Any]) -> Self:
-        """From the columns of the statement ``attempts``, in its order."""
+        """Build the record from a row of the ``attempts`` statement."""
         (number, generation, fence, worker, started_at, ended_at, duration, outcome, category, *rest) = row
         status, retry_after, next_at, deferrals, flags, said = rest
         return cls(
@@ -189,20 +189,20 @@ class AttemptView(Record):
             deferrals=deferrals,
             flags=flag_words(flags),
             excerpt=None if status is None else said,
-            error=said if status is None else None,  # one column for both: where nothing answered, nothing was said
+            error=said if status is None else None,  # without a response, the excerpt column holds the exception class
         )
 
 
 @dataclass(frozen=True, slots=True)
 class DeadLetterView(Record):
-    """The evidence that one generation of a delivery ended without success."""
+    """A dead letter: the record that a delivery, or one replay of it, failed and will not be retried."""
 
     number: int
-    """Grows in the order of death."""
+    """Sequence number, increasing in the order in which dead letters were created."""
     delivery: str
     generation: int
     replay_id: str | None
-    """The generation's own ID; None for the original."""
+    """ID of the replay generation that failed, or None for the original delivery."""
     state: str
     handler: str
     tenant: str
@@ -223,11 +223,11 @@ class DeadLetterView(Record):
     last_status: int | None = None
     first_queued_at: int = 0
     envelope_version: int = 1
-    """All as of a delivery."""
+    """Version of the delivery's payload format."""
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
-        """From ``search.DEAD_COLUMNS``, in their order."""
+        """Build the record from a row of ``search.DEAD_COLUMNS``."""
         (
             number,
             delivery,
@@ -269,7 +269,7 @@ class DeadLetterView(Record):
 
 @dataclass(frozen=True, slots=True)
 class DeadCount(Record):
-    """How many dead letters there are of one destination, cause and category."""
+    """The number of dead letters with the same destination, cause and category."""
 
     destination: str
     cause: str
@@ -281,7 +281,7 @@ class DeadCount(Record):
 
 @dataclass(frozen=True, slots=True)
 class TimelineEntry(Record):
-    """One thing that happened to a delivery. ``facts`` holds what ``text`` says, in the JSON shape."""
+    """One entry in a delivery's history. ``text`` describes it, and ``facts`` has the same data as JSON values."""
 
     at: int
     kind: str
@@ -291,7 +291,7 @@ class TimelineEntry(Record):
 
 @dataclass(frozen=True, slots=True)
 class Count(Record):
-    """A count that stops at a cap: with ``more``, there are at least ``count``."""
+    """A capped count. If ``more`` is true, ``count`` is a lower bound."""
 
     count: int
     more: bool = False
@@ -305,14 +305,14 @@ NONE: Final = Count(0)
 
 @dataclass(frozen=True, slots=True)
 class WorkerView(Record):
-    """A worker process that was seen lately."""
+    """A worker process with a recent heartbeat."""
 
     name: str
     host: str
     pid: int
     version: str
     routes: tuple[tuple[str, int], ...]
-    """(handler, envelope version) that it executes."""
+    """The (handler, envelope version) pairs that the worker can run."""
     started_at: int
     seen_at: int
 
@@ -328,7 +328,7 @@ class Unclaimed(Record):
 
 @dataclass(frozen=True, slots=True)
 class DisabledDestination(Record):
-    """A destination that receives nothing until somebody enables it."""
+    """A disabled destination. Its deliveries are held until it is enabled."""
 
     destination: str
     tenant: str
@@ -339,84 +339,86 @@ class DisabledDestination(Record):
 
 @dataclass(frozen=True, slots=True)
 class PauseView(Record):
-    """One pause, in force or over."""
+    """An active or ended pause."""
 
     number: int
     kind: str
-    """``all``, ``handler``, ``destination``, ``tenant`` or ``credential``."""
+    """Type of the paused scope: ``all``, ``handler``, ``destination``, ``tenant`` or ``credential``."""
     name: str
-    """The handler, destination ID, tenant or credential scope; empty for everything."""
+    """The paused handler, destination ID, tenant or credential scope. Empty for a global pause."""
     actor: str
     reason: str
     age: str
-    """``run``: the ages of what waits run on. ``stop``: they stand still."""
+    """``run`` if paused time counts towards each delivery's maximum age, or ``stop`` if it does not."""
     paused_at: int
     until_at: int | None
-    """None: until somebody resumes."""
+    """Scheduled end of the pause, or None if it lasts until resumed."""
     ended_at: int | None
     ended_by: str | None
     ended_why: str | None
 
     @property
     def over_at(self) -> int | None:
-        """When it was or will be over, as far as is known."""
+        """The actual or scheduled end of the pause, or None if it is indefinite."""
         return self.until_at if self.ended_at is None else self.ended_at
 
     def in_force(self, now: int) -> bool:
-        """Whether nothing starts because of it."""
+        """Return whether the pause is active at ``now`` (microseconds UTC)."""
         return self.over_at is None or self.over_at > now
 
 
 @dataclass(frozen=True, slots=True)
 class StatusView(Record):
-    """The ledger in one look. Cheap at any size: counts are capped, or read from indexes on live work."""
+    """A summary of the ledger. Cheap at any size, because counts are capped or use indexes of unfinished work."""
 
     environment: str
     schema_version: int
     created_at: int
     now_at: int
-    """Ledger time."""
+    """Current time by the ledger's clock, in microseconds UTC."""
     skew_us: int
     """How far ledger time is ahead of this host's clock."""
     accepted: Count
-    """Deliveries that the ledger knows, those that retention has left a tombstone of included."""
+    """Number of deliveries in the ledger, including purged deliveries that still have a tombstone."""
     dispositions: dict[str, Count]
     due: Count
-    """Waiting, not held, and their time has come."""
+    """Number of waiting deliveries that are due and not held."""
     oldest_due_us: int | None
-    """How long the oldest due delivery has been due. Work that is not due yet has no age."""
+    """Microseconds since the oldest due delivery became due, or None if nothing is due."""
     oldest_lease_us: int | None
     expired_leases: int
-    """Leases that have run out and that no reaper has ended yet."""
+    """Number of expired leases that have not been reclaimed yet."""
     held: Count
     disabled: tuple[DisabledDestination, ...]
-    """Destinations that are disabled, whether or not anything waits for them; the first hundred by name."""
+    """The first 100 disabled destinations by name, including those without waiting deliveries."""
     pauses: tuple[PauseView, ...]
-    """Pauses in force, in the order of their beginning."""
+    """Active pauses, oldest first."""
     dead_letters_open: Count
     workers: tuple[WorkerView, ...]
     unclaimed: tuple[Unclaimed, ...]
     rejections: dict[str, int]
-    """Enqueues that were refused, by error code; ``over_ceiling`` counts deliveries that were accepted and flagged."""
+    """Rejected enqueues by error code. ``over_ceiling`` counts deliveries accepted above a queue depth limit."""
     duplicates: Count
     conflicts: Count
     receiver_duplicates: int
-    """Attempts whose answer said that the receiver had seen the delivery before."""
+    """Number of attempts that the receiver reported as duplicates."""
     wal_defect: str | None
     overloads: tuple[Any, ...] = ()
-    """Where the load stays above what can be served (each a :class:`~redrive.ledger.stats.load.Load`)."""
+    """Sustained overloads, as :class:`~redrive.ledger.stats.load.Load` records."""
     closed: tuple[Any, ...] = ()
-    """Gates that are blocked now or whose breaker is not closed, by kind and name; the first twenty (each a
-    :class:`~redrive.ledger.limits.gates.GateView`)."""
+    """The first 20 limit scopes, by kind and name, that are blocked or whose circuit breaker has tripped.
+
+    Each is a :class:`~redrive.ledger.limits.gates.GateView`.
+    """
     closed_total: int = 0
-    """How many there are."""
+    """Total number of limit scopes that are blocked or whose circuit breaker has tripped."""
     held_singly: Count = NONE
-    """Of those that are ``held``, the ones that somebody holds; the others wait for a disabled destination."""
+    """Number of deliveries held by an operator. The rest of ``held`` are waiting for a disabled destination."""
     stuck_handlers: dict[str, int] = field(default_factory=dict)
     """Number of attempts that are still running after their timeout, by handler."""
 
     def as_dict(self) -> dict[str, Any]:
-        """The record as JSON takes it."""
+        """Return the status as a JSON-serializable dictionary, with timestamps in ISO 8601."""
         shown = Record.as_dict(self)
         shown["dispositions"] = {word: count.as_dict() for word, count in self.dispositions.items()}
         return shown

@@ -1,12 +1,12 @@
-"""The ledger's fixed statements, by name. Parameters and columns mean the same in every dialect.
+"""Named SQL statements. Parameters and result columns have the same meaning in both dialects.
 
-Each file in ``sql/`` is about one topic, and each query in it stands under its name, written for PostgreSQL::
+Each file in ``sql/`` covers one topic. Statements are written for PostgreSQL, below a name header::
 
     -- name: worker_stopped
     UPDATE {schema}.worker SET stopped_at = $2::bigint, seen_at = $2::bigint WHERE worker = $1::integer
 
-SQLite runs the same text without the schema and the casts, and with its own names for a few words. Where that is not
-enough, each dialect has a text of its own, under ``-- name: x (postgres)`` and ``-- name: x (sqlite)``.
+For SQLite, the schema prefix and casts are removed and a few functions are renamed. If that is not enough, write one
+version per dialect, under ``-- name: x (postgres)`` and ``-- name: x (sqlite)``.
 """
 
 from __future__ import annotations
@@ -34,18 +34,18 @@ class Named(str):
 
 @cache
 def sql(name: str) -> Named:
-    """The statement called ``name``, whichever dialect it will run in."""
+    """Return a dialect-independent reference to the statement ``name``."""
     return Named(name)
 
 
 @cache
 def texts(dialect: Dialect) -> dict[str, str]:
-    """Every statement of the ledger in one dialect, by name."""
+    """Return the SQL of all ledger statements for a dialect, keyed by name."""
     return read(files("redrive.ledger") / "sql", dialect)
 
 
 def read(folder: Traversable, dialect: Dialect) -> dict[str, str]:
-    """The statements in a folder's ``.sql`` files. Raises :class:`ValueError` for a name that stands twice."""
+    """Load the statements in a folder's ``.sql`` files. Raises :class:`ValueError` for a duplicate name."""
     found: dict[str, str] = {}
     for file in folder.iterdir():
         if not file.name.endswith(".sql"):
@@ -61,28 +61,30 @@ def read(folder: Traversable, dialect: Dialect) -> dict[str, str]:
 
 
 def bare(text: str) -> str:
-    """A text without its comments and empty lines."""
+    """Strip comments and blank lines from SQL."""
     return "\n".join(line for line in _COMMENT.sub("", text).splitlines() if line.strip())
 
 
 def _for_sqlite(text: str) -> str:
-    """SQLite compares text byte by byte anyway, and whoever writes has the whole file locked."""
+    """Translate a statement to SQLite, which needs no collation (it compares bytes) or row locks (one writer)."""
     text = text.replace("{schema}.", "").replace(' COLLATE "C"', "")
     text = text.replace("greatest(", "max(").replace("least(", "min(")
     return _NUMBERED.sub(r"?\1", _LOCK.sub("", _CAST.sub("", text)))
 
 
 def ledger_now(tx: Tx, estimate: int) -> int:
-    """Microseconds UTC, by the clock of a PostgreSQL server. A SQLite file only stores when it was last written: there
-    it is the ledger's own ``estimate``, but never earlier than that.
+    """Return ledger time in microseconds UTC.
+
+    PostgreSQL uses the server clock. SQLite uses the later of ``estimate`` and the stored time of the last write.
     """
     stored: int = tx.rows(sql("clock_read"))[0][0]
     return max(estimate, stored) if tx.dialect == "sqlite" else stored
 
 
 def steady(tx: Tx, *, sort: bool = True) -> None:
-    """Have the rest of this transaction walk indexes; without ``sort``, in their order. SQLite is told in each
-    statement.
+    """Make PostgreSQL prefer index scans for the rest of the transaction, in index order if ``sort`` is false.
+
+    This does nothing on SQLite, where each statement names its index.
     """
     if tx.dialect == "postgres":
         tx.rows(sql("steady_plans"), ("on" if sort else "off",))

@@ -1,4 +1,4 @@
-"""Instants and lengths of time as people and JSON read them."""
+"""Formatting of timestamps and durations."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ _CYCLE_DAYS: Final = 146_097  # 400 Gregorian years, exactly
 
 
 def iso(us: int) -> str:
-    """Microseconds UTC as ``2026-08-21T02:00:00.000000Z`` (ISO 8601; a year beyond 9999 as ``+10026``)."""
-    # datetime knows the years 1 to 9999 only; the calendar is the same again after each cycle.
+    """Format microseconds UTC as ISO 8601: ``2026-08-21T02:00:00.000000Z``. Years after 9999 look like ``+10026``."""
+    # datetime supports only the years 1 to 9999, but the calendar repeats every 400 years.
     cycles, us = divmod(us - _FIRST_DAY * DAY, _CYCLE_DAYS * DAY)
     moment = _FIRST + timedelta(microseconds=us)
     year = moment.year + 400 * cycles
@@ -23,13 +23,13 @@ def iso(us: int) -> str:
 
 
 def utc(us: int, *, digits: int = 0) -> str:
-    """An instant for people: ``2026-08-21 02:00:00Z``, with ``digits`` of its fraction."""
+    """Format a timestamp for display, as in ``2026-08-21 02:00:00Z``, with ``digits`` decimal places."""
     whole, _, fraction = iso(us).replace("T", " ").rstrip("Z").partition(".")
     return whole + (f".{fraction[:digits]}" if digits else "") + "Z"
 
 
 def span(us: int) -> str:
-    """A length of time for people: ``250 us``, ``12.5 ms``, ``2 s``, ``15 min``, ``1 h 30 min``, ``2 d 4 h``."""
+    """Format a duration for display: ``250 us``, ``12.5 ms``, ``2 s``, ``15 min``, ``1 h 30 min``, ``2 d 4 h``."""
     if us < 0:
         return f"-{span(-us)}"
     if us < 1_000:
@@ -50,6 +50,6 @@ def span(us: int) -> str:
 
 
 def distance(us: int) -> str:
-    """How far away an instant is, in whole seconds; of ten minutes and more without them."""
+    """Format a duration in whole seconds, omitting the seconds from ten minutes up."""
     parts = span(us - us % 1_000_000).split(" ")
     return " ".join(parts[:2] if 600_000_000 <= us < 3_600_000_000 else parts)

@@ -1,4 +1,4 @@
-"""What a statement needs of a transaction, whichever database and driver it runs on."""
+"""The transaction interface shared by all databases and drivers."""
 
 from __future__ import annotations
 
@@ -17,52 +17,52 @@ class Tx(Protocol):
 
     @property
     def dialect(self) -> Dialect:
-        """Which database this is."""
+        """The database's SQL dialect."""
         ...
 
     @property
     def after_commit(self) -> list[Callable[[], None]]:
-        """What is called once the transaction is committed. When a caller commits its own, nobody knows: never then."""
+        """Callbacks to run after the commit. They never run if the application owns and commits the transaction."""
         ...
 
     def rows(self, sql: str, params: Params = ()) -> list[Row]:
-        """All rows of one statement."""
+        """Run a statement and return all its rows."""
         ...
 
     def run(self, sql: str, params: Params = ()) -> int:
-        """Run one statement; the number of rows it changed."""
+        """Run a statement and return the number of rows changed."""
         ...
 
     def post(self, sql: str, params: Params = ()) -> None:
-        """Run one statement whose count nobody needs: it may be sent without waiting for its answer."""
+        """Run a statement and discard the result. The driver may send it without waiting for a response."""
         ...
 
     def many(self, sql: str, params: Sequence[Params]) -> int:
-        """Run one statement for each set of parameters; the number of rows changed in all."""
+        """Run a statement once per parameter set and return the total number of rows changed."""
         ...
 
     def savepoint(self) -> AbstractContextManager[Undo]:
-        """A part of the transaction that an exception, or :meth:`Undo.undo`, undoes by itself."""
+        """Open a savepoint that is rolled back on an exception or by :meth:`Undo.undo`."""
         ...
 
     def refused(self, exc: Exception) -> bool:
-        """Whether the database itself refused a change: a CHECK, a trigger, a unique index."""
+        """Return whether ``exc`` is a violation of a CHECK constraint, trigger or unique index."""
         ...
 
 
 class Undo(Protocol):
-    """A savepoint that is open."""
+    """An open savepoint."""
 
     def undo(self) -> None:
-        """Undo what was done since; the savepoint stays open."""
+        """Roll back to the savepoint and keep it open."""
         ...
 
 
 def int_array(tx: Tx, values: Iterable[int]) -> str:
-    """Many integers as one parameter of a statement."""
+    """Encode integers as one array parameter in the transaction's dialect."""
     inside = ",".join(map(str, values))
     return f"[{inside}]" if tx.dialect == "sqlite" else f"{{{inside}}}"
 
 
 Operation = Callable[[Any, int], T]
-"""Receives the open :class:`Tx` and its ledger time (microseconds UTC)."""
+"""A transaction body. It receives the open :class:`Tx` and the ledger time in microseconds UTC."""

@@ -1,4 +1,4 @@
-"""Claims whose wait was cancelled: what they brought is charged, and must not be forgotten."""
+"""Tracking of claims whose caller was cancelled. Their leases already count as attempts and must not be lost."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from redrive.domain.ports import Claimed
 
 
 class Leftovers:
-    """By worker. Used in one event loop for each worker."""
+    """Cancelled claims, by worker. Each worker must use this from a single event loop."""
 
     def __init__(self) -> None:
         self._left: dict[int, list[asyncio.Future[Claimed]]] = {}
 
     async def wait(self, worker: int, claim: asyncio.Future[Claimed]) -> Claimed:
-        """What the claim brings. A cancelled wait leaves it for :meth:`take`."""
+        """Await a claim. If the wait is cancelled, keep the claim for :meth:`take`."""
         try:
             return await asyncio.shield(claim)
         except asyncio.CancelledError:
@@ -23,7 +23,7 @@ class Leftovers:
             raise
 
     async def take(self, worker: int) -> list[Lease]:
-        """What was left, once; a claim that failed brought nothing."""
+        """Remove and return the leases of a worker's cancelled claims, ignoring claims that failed."""
         claims = self._left.pop(worker, [])
         found = await asyncio.gather(*claims, return_exceptions=True)
         return [lease for claimed in found if not isinstance(claimed, BaseException) for lease in claimed.leases]

@@ -1,5 +1,6 @@
-"""Recording how attempts ended: the fence first, then what follows from the outcome. Each function is one
-transaction's body.
+"""Record attempt outcomes: check the fencing token, then apply the state transition.
+
+All functions run in the caller's transaction.
 """
 
 from __future__ import annotations
@@ -27,11 +28,11 @@ from redrive.ledger.tx import Params, Tx
 from redrive.process.failpoint import hit
 
 _MOST: Final = 2**63 - 1
-"""What a column holds: a target may ask for more, and that must not keep its attempt from being closed."""
+"""Largest bigint. Retry-After is clamped to it so that a huge value cannot prevent recording the outcome."""
 
 
 class StateRow(NamedTuple):
-    """``state_find``, in its order."""
+    """A row of the ``state_find`` statement."""
 
     disposition: int
     generation: int
@@ -57,7 +58,7 @@ class StateRow(NamedTuple):
 
 
 def state_of(tx: Tx, seq: int) -> StateRow | None:
-    """A delivery's state, locked until the transaction ends."""
+    """Return a delivery's state and lock it until the transaction ends."""
     found = tx.rows(sql("state_find"), (seq,))
     return StateRow._make(found[0]) if found else None
 
@@ -80,14 +81,14 @@ def _attempt_row(c: Closing, now: int, worker: int | None, next_at: int | None, 
         next_at,
         c.deferrals,
         int(flags),
-        o.excerpt if o.error is None else o.error,  # an attempt that an exception ended has no answer
+        o.excerpt if o.error is None else o.error,  # an attempt that raised has no response
     )
 
 
 def close_one(tx: Tx, now: int, worker: int | None, c: Closing, row: StateRow | None = None) -> Closed:
-    """Record one end against the row as it stands: the fence first, then the disposition (contract 2).
+    """Record one attempt's outcome, after checking its fencing token against the delivery's current state.
 
-    ``row`` is the state, if the caller has read (and locked) it already.
+    Pass ``row`` if the state is already read and locked.
     """
     row = row or state_of(tx, c.seq)
     if row is None:
@@ -98,7 +99,7 @@ def close_one(tx: Tx, now: int, worker: int | None, c: Closing, row: StateRow | 
         decision = decide(standing, c.outcome, policy, now, c.u, c.min_delay_us)
         lost = 0
         if decision.cause is Cause.AGE_EXHAUSTED and (lost := pauses.lost_of(tx, now, c.seq)):
-            # It was claimed before a pause that stopped its age had given it back.
+            # The delivery was claimed before its deadline had been extended for a pause.
             standing = standing._replace(deadline_at=row.deadline_at + lost)
             decision = decide(standing, c.outcome, policy, now, c.u, c.min_delay_us)
         opened = _never_begun(tx, c.seq, row, decision)
@@ -115,8 +116,10 @@ def close_one(tx: Tx, now: int, worker: int | None, c: Closing, row: StateRow | 
 
 
 def _never_begun(tx: Tx, seq: int, row: StateRow, decision: Decision) -> halting.Opened | None:
-    """The release to which a delivery goes back: it was not attempted, and the release is halted or ended, or its age
-    has run out. Only the end of the first lease after a redrive asks the ledger.
+    """Return the replay that an unattempted delivery must be withdrawn to, or None.
+
+    This applies if the replay is halted or ended, or if the delivery has expired. The ledger is queried only when the
+    first attempt of a replayed delivery is deferred.
     """
     first = row.generation > 0 and row.attempt == 1 and decision.entry is Entry.DEFERRAL
     if not first or decision.disposition is Disposition.CANCELLED:
@@ -126,12 +129,12 @@ def _never_begun(tx: Tx, seq: int, row: StateRow, decision: Decision) -> halting
 
 
 def current(c: Closing, row: StateRow) -> bool:
-    """Whether it is the open lease that ends."""
+    """Return whether the outcome belongs to the delivery's current lease."""
     return c.fence == row.fence and row.disposition == Disposition.LEASED
 
 
 def close_held(tx: Tx, now: int, c: Closing) -> Closed:
-    """Record an end only if the lease is still held; otherwise write nothing and say ``evidence``."""
+    """Record an outcome if its lease is still held. Otherwise write nothing and return ``Closed.EVIDENCE``."""
     row = state_of(tx, c.seq)
     if row is None or not current(c, row):
         return Closed.EVIDENCE
@@ -139,7 +142,7 @@ def close_held(tx: Tx, now: int, c: Closing) -> Closed:
 
 
 def closing_in(lease: Lease, outcome: Outcome, u: float, duration_us: int) -> Callable[[Tx, int], Closed]:
-    """:func:`close_held` as the last thing that a handler does in a transaction of its own."""
+    """Return an operation that runs :func:`close_held` as the last step of a handler's own transaction."""
     closing = Closing.of(lease, outcome, u, duration_us)
 
     def operation(tx: Tx, now: int) -> Closed:
@@ -163,7 +166,7 @@ def _standing(row: StateRow) -> Standing:
 
 
 def lock_blocked_gates(tx: Tx, closings: Sequence[Closing], states: Mapping[int, StateRow]) -> None:
-    """Lock every gate that these ends will block, before the first of them does."""
+    """Lock all limit scopes that these outcomes will block, up front, to avoid deadlocks."""
     asking = {
         (row.handler, row.destination)
         for c in closings
@@ -173,7 +176,7 @@ def lock_blocked_gates(tx: Tx, closings: Sequence[Closing], states: Mapping[int,
 
 
 def _block(tx: Tx, now: int, c: Closing, row: StateRow, policy: Policy) -> None:
-    """Nothing goes to that destination, or to those that share its credential, before it said."""
+    """Block the destination, or its whole credential scope, until the Retry-After time."""
     wait = min(c.outcome.retry_after_us or UNSAID_US, policy.retry_after_cap)
     gate = gates.answering(tx, row.handler, row.destination)
     if not c.outcome.retry_after_us and pace.is_learnt(tx, gate):
@@ -194,13 +197,13 @@ def _apply(
 ) -> None:
     charged = decision.entry is Entry.ATTEMPT
     waiting = decision.disposition is Disposition.WAITING
-    # What goes back to its release is let out again no sooner than it would have been tried here.
+    # A delivery withdrawn to its replay keeps its delay, so it is not released again any earlier.
     next_at = now + decision.delay_us if waiting or not buries else None
     if charged:
         late = Flag.LATE if row.leased_until is not None and now >= row.leased_until and worker == row.leased_by else 0
         if c.outcome is WORKER_LOST:
             late = 0
-        assert row.started_at is not None  # it is leased
+        assert row.started_at is not None  # always set while leased
         deferred = c._replace(
             deferrals=row.deferrals,
             attempt=row.attempt,
@@ -242,7 +245,7 @@ def _apply(
 
 
 def _release_if_enabled(tx: Tx, now: int, seq: int, destination: str) -> None:
-    """A worker may have looked before the destination was enabled; nobody would release the row after this."""
+    """Remove the hold if the destination was enabled after the worker checked it. Nothing else would remove it."""
     found = registry.find(tx, destination)
     if found is not None and found.enabled:
         registry.hold_waiting(tx, now, destination, seq - 1, 1, hold=False, actor="redrive", reason="enabled")
@@ -258,7 +261,7 @@ def bury(
     ambiguous: bool,
     error: str | None = None,
 ) -> None:
-    """Write the dead letter: the evidence that this generation ended without success. The log tells of it."""
+    """Insert a dead letter for the current generation, and log it after the commit."""
     attempts, first_at, last_at, delivery_id = tx.rows(sql("attempt_span"), (seq, row.generation))[0]
     tx.post(
         sql("dead_letter_insert"),
@@ -279,14 +282,14 @@ def bury(
             now,
         ),
     )
-    if tx.dialect == "sqlite":  # where one transaction writes at a time, none waits for another's count
+    if tx.dialect == "sqlite":  # with a single writer, the shared counter causes no lock contention
         tx.post(sql("work_counter_add"), (json.dumps([[Counted.DEATHS, "", "", "", 1]]), 0, now))
     last = category if error is None else f"{category} ({error})"
     tx.after_commit.append(partial(DEATHS.tell, delivery_id, row.handler, cause, last))
 
 
 def end_waiting(tx: Tx, seq: int, row: StateRow, disposition: Disposition, category: str, *, ambiguous: bool) -> None:
-    """Write the end of a delivery that nobody leases. Its attempts and deferrals stay as they were counted."""
+    """Move a delivery that is not leased to a final state, keeping its attempt and deferral counts."""
     end = (seq, row.fence, int(disposition), row.attempt, row.available_at, None, int(Hold.NONE), row.deferrals)
     tx.post(sql("state_close"), (*end, int(ambiguous), category, row.own_faults))
 
@@ -306,12 +309,12 @@ def note(
 
 
 def _late(tx: Tx, now: int, c: Closing, row: StateRow) -> Closed:
-    """A report about a lease that has already ended, or whose fence has been passed."""
+    """Handle an outcome whose lease has already ended or whose fencing token is stale."""
     recorded = tx.rows(sql("attempt_find"), (c.seq, c.fence))
     if recorded and recorded[0][0] == c.outcome.kind:
         return Closed.ALREADY
     if not recorded and 0 < c.fence <= row.fence and c.outcome.kind in UNCHARGED:
-        return Closed.ALREADY  # a lease that has ended and left no attempt row ended just so
+        return Closed.ALREADY  # a lease that left no attempt row was already deferred or interrupted
     current = c.fence == row.fence and row.disposition != Disposition.LEASED
     policy = policy_of(tx, row.policy_version)
     decision = decide(_standing(row), c.outcome, policy, now, c.u) if current else None

@@ -1,4 +1,4 @@
-"""The log of dead letters."""
+"""Rate-limited logging of new dead letters."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from typing import Final
 from redrive.domain.identity import to_text
 
 MOST: Final = 100
-"""Lines in one minute: when everything fails, the log says so without drowning all else."""
+"""Maximum log lines per minute, so that an outage does not flood the log."""
 _log = logging.getLogger("redrive.dead")
 
 
 class Deaths:
-    """Names each dead letter, up to :data:`MOST` a minute; then it says once that there are more."""
+    """A logger that reports up to :data:`MOST` dead letters a minute, then one warning that there are more."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -23,7 +23,7 @@ class Deaths:
         self._told = 0
 
     def tell(self, delivery_id: bytes, handler: str, cause: str, last: str) -> None:
-        """A delivery is dead; call it once that is durable."""
+        """Log a new dead letter. Call this after it is committed."""
         with self._lock:
             if time.monotonic() - self._since >= 60:
                 self._since, self._told = time.monotonic(), 0
@@ -37,4 +37,4 @@ class Deaths:
 
 
 DEATHS: Final = Deaths()
-"""This process's."""
+"""The process-wide dead-letter logger."""

@@ -1,8 +1,7 @@
-"""Taking back deliveries that a redrive has released and nobody has attempted, when it is halted or ended, or when
-their age runs out. Each is dead again, and its old dead letter is open again.
+"""Withdraw replayed deliveries that have not been attempted, when they expire or the replay is halted or ended.
 
-A hold would not do: enabling the destination, an operator or a returning worker could lift it. Each function is a part
-of one transaction.
+A withdrawn delivery becomes dead again and its previous dead letter is reopened. A hold would not be enough, because an
+operator, a returning worker or enabling the destination could remove it. All functions run in the caller's transaction.
 """
 
 from __future__ import annotations
@@ -18,42 +17,42 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Params, Tx, int_array
 
 WITHDRAWN: Final = "withdrawn"
-"""The entry in the history of a delivery that was taken back."""
+"""Kind of the history entry for a withdrawn delivery."""
 AGED: Final = "age"
-"""The category of that entry, if the age ran out while the release was running."""
+"""Category of a ``withdrawn`` entry if the delivery expired while the replay was running."""
 HELD: Final = "held"
-"""Why an item is skipped: an operator held the delivery when the release was halted. Only a new plan brings it back."""
+"""Skip reason for a delivery that an operator was holding when the replay was halted. Replaying it needs a new plan."""
 
 
 class Opened(NamedTuple):
-    """The release that brought back a delivery which nobody has attempted since."""
+    """The replay that requeued a delivery which has not been attempted since."""
 
     redrive: str
     state: str
     decided_by: str | None
     decided_why: str | None
     letter: int
-    """The dead letter that it brought back."""
+    """Number of the replayed dead letter."""
 
     @property
     def stopped(self) -> bool:
-        """Whether it is halted or ended, so that nothing of it may start."""
+        """Whether the replay is halted or ended, so that none of its deliveries may start."""
         return self.state != State.RELEASING
 
 
 def unattempted(tx: Tx, seq: int, generation: int) -> Opened | None:
-    """The release that brought a delivery back; None if it was attempted since, or no release opened its generation.
+    """Return the replay that started this generation, or None if there is none or the delivery has been attempted.
 
-    The caller has locked the delivery, so that a release which still runs here is not halted before this transaction
-    ends.
+    The caller must have locked the delivery, so that a concurrent halt cannot finish before this transaction ends.
     """
     rows = tx.rows(sql("redrive_unattempted"), (seq, generation)) if generation else []
     return Opened(*rows[0]) if rows else None
 
 
 def give_back(tx: Tx, now: int, opened: Opened, seq: int, generation: int, fence: int) -> None:
-    """Open a delivery's old dead letter again, after its worker returned the lease without starting, or its age ran
-    out. The caller has already made the delivery dead. Its release counts it with its next step.
+    """Reopen the previous dead letter of a replayed delivery that expired or was returned unstarted.
+
+    The caller must already have marked the delivery dead. The replay updates its counts in its next step.
     """
     entry: Params = (AGED, None, "its age ran out before an attempt")
     if opened.stopped:
@@ -63,13 +62,14 @@ def give_back(tx: Tx, now: int, opened: Opened, seq: int, generation: int, fence
 
 
 def withdraw(tx: Tx, now: int, redrive: RedriveView, state: State, actor: str, reason: str) -> set[int]:
-    """Make every delivery dead again that a redrive released and nobody has started, held ones too.
+    """Withdraw all of a replay's unstarted deliveries, including held ones.
 
-    Skips deliveries that other transactions have locked and returns their seqs: call again after this commits. Until
-    then a worker that returns one without starting does not see that the redrive has stopped, and it would wait again.
-    The caller has locked the redrive, and has halted or ended it, in this transaction or before.
+    The caller must have locked the replay and halted or ended it, in this transaction or an earlier one.
+
+    Returns the seqs of deliveries that were skipped because another transaction had locked them. If there are any, call
+    again after committing: until the commit, a worker cannot see that the replay has stopped and may requeue them.
     """
-    steady(tx)  # an index that is in the order of deliveries has every redrive's
+    steady(tx)  # allow sorting, because an index in delivery order would scan every replay's items
     free = {row[0] for row in tx.rows(sql("redrive_unbegun_lock"), (redrive.number,))}
     steady(tx, sort=False)
     unstarted = redrives.unstarted(tx, redrive.number)

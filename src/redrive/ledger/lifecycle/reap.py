@@ -1,4 +1,4 @@
-"""Reaping: expired leases, and waiting work past its age budget. Each function is one transaction's body."""
+"""Reclaim expired leases and dead-letter deliveries that exceed their maximum age, in the caller's transaction."""
 
 from __future__ import annotations
 
@@ -27,12 +27,13 @@ def reap(
     known: frozenset[tuple[str, int]],
     lost_by: Callable[[int], int] = at_once,
 ) -> Reaped:
-    """End lost workers' leases by the same policy as an error, and waiting work past its age budget.
+    """Fail the attempts of lost workers under the normal retry policy, and expire overdue waiting deliveries.
 
-    ``lost_by`` says which leases that have run out are a lost worker's, see :meth:`WorkLedger.reap`.
-    ``known`` is every (handler, envelope version) that some live worker executes: it tells an age that ran out
-    in waiting for a decoder or a handler from one that simply ran out. ``u`` is cycled through. What waits under
-    a pause that stops ages is given its age back instead.
+    ``lost_by`` gives the cutoff for treating an expired lease as lost; see :meth:`WorkLedger.reap`. ``known`` has the
+    (handler, envelope version) pairs of live workers, to identify deliveries that expired because no worker could run
+    them. ``u`` has random numbers for jitter and is cycled through.
+
+    A delivery under a pause that stops aging has its deadline extended instead of expiring.
     """
     handlers = {handler for handler, _ in known}
     stopping = pauses.stopping(tx)
@@ -75,8 +76,10 @@ def reap(
 
 
 def _suspect(tx: Tx, seq: int, generation: int, row: StateRow) -> None:
-    """What may have taken its worker down is attempted alone next: user code at once, a webhook, which runs none, from
-    its second loss on. Any end of that attempt but another loss puts it back among the others.
+    """Mark a delivery that may have crashed its worker to run in an isolated process next time.
+
+    User code is isolated after the first lost worker. A webhook runs no user code, so it is isolated after the second.
+    Any other outcome of the isolated attempt clears the mark.
     """
     if row.disposition != Disposition.WAITING:
         return
@@ -85,8 +88,9 @@ def _suspect(tx: Tx, seq: int, generation: int, row: StateRow) -> None:
 
 
 def _each(tx: Tx, select: str, by: int, limit: int, act: Callable[[int, Row], None]) -> int:
-    """``act`` on up to ``limit`` rows whose time had run out by then, each alone: one that the ledger refuses to change
-    stops no other.
+    """Call ``act`` on up to ``limit`` rows that expired by the time ``by``, and return the number processed.
+
+    Each row has its own savepoint, so one rejected change does not block the others.
     """
     done = refused = 0
     while done < limit and (rows := tx.rows(select, (by, limit - done, refused))):
@@ -113,7 +117,7 @@ def _expire(
     handlers: set[str],
     known: frozenset[tuple[str, int]],
 ) -> None:
-    """End waiting work whose age budget has run out; never attempted, it may have lacked a reader."""
+    """Dead-letter a waiting delivery that exceeded its maximum age. If it was never attempted, record why."""
     row = StateRow._make(tx.rows(sql("state_find"), (seq,))[0])
     opened = halting.unattempted(tx, seq, row.generation) if row.attempt == 0 else None
     if opened is not None:

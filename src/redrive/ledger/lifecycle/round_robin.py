@@ -1,4 +1,4 @@
-"""Whose turn it is among handlers."""
+"""Round-robin order of handlers."""
 
 from __future__ import annotations
 
@@ -12,25 +12,26 @@ Route = tuple[str, int]
 
 
 class Rota:
-    """The order in which one worker's claims look at its routes: from the one after the first that the last was served
-    from. So no handler's backlog keeps another from ever being claimed, however little a claim may bring, and one that
-    has nothing passes its turn to nobody in particular.
+    """The order in which one worker's claims scan its routes.
 
-    Claims that ask for retries or redrives first go round by themselves: else two rhythms could meet, and always in one
-    route.
+    Each claim starts after the first route that served the previous claim. One handler's backlog therefore cannot
+    starve another, even with small claims, and an idle route gives its neighbour no extra turns.
+
+    Claims that prefer retries or replays rotate separately. Otherwise the lane and route cycles could synchronize and
+    always select the same route.
     """
 
     def __init__(self) -> None:
         self._served: dict[tuple[bool, bool], Route] = {}
 
     def order(self, routes: Sequence[Route], wants: Wants) -> Sequence[Route]:
-        """The routes, as the next such claim is to look at them."""
+        """Return the routes in the order in which the next claim of this kind should scan them."""
         last = self._served.get(_kind(wants))
         first = routes.index(last) + 1 if last in routes else 0
         return (*routes[first:], *routes[:first])
 
     def served(self, order: Sequence[Route], wants: Wants, leases: Sequence[Lease]) -> None:
-        """What the claim that looked at them in this order brought."""
+        """Advance the rotation, given a claim's scan order and the leases that it returned."""
         found = {(lease.handler, lease.envelope_version) for lease in leases}
         for route in order:
             if route in found:

@@ -1,4 +1,4 @@
-"""What workers report about once a second: figures, and what attempts say of destinations. One transaction's body."""
+"""Store the report that each worker sends about once a second: statistics and results per destination."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
 KEPT_US: Final = 6 * 60 * MINUTE
-"""Figures are kept for so long."""
+"""Retention period of per-minute statistics."""
 SLOWEST_US: Final = 60 * MINUTE
-"""Windows of breakers are kept for so long: attempts may take long."""
+"""Minimum retention period of circuit breaker windows, long enough to cover slow attempts."""
 
 
 def report(tx: Tx, now: int, worker: int, report: WorkerReport, rules: BreakerRules) -> frozenset[str]:
-    """Add a worker's figures, and let breakers judge what it saw.
+    """Store a worker's statistics and update circuit breakers from its results.
 
-    Returns the destinations, of those where something failed lately, whose breaker is not closed.
+    Returns the destinations with recent failures whose circuit breaker is not closed.
     """
     minute = now - now % MINUTE
     for tally in report.tenants:
@@ -51,11 +51,13 @@ def report(tx: Tx, now: int, worker: int, report: WorkerReport, rules: BreakerRu
 
 
 def _judged(tx: Tx, now: int, tallies: Sequence[DestinationTally], rules: BreakerRules) -> frozenset[str]:
-    """What all workers saw of a destination counts from its first failure on, wherever that was. Most destinations
-    work, and nothing is written of them.
+    """Update circuit breakers and adaptive rate limits, and return the destinations whose breaker is not closed.
+
+    All workers' results for a destination count from its first failure on any worker. Healthy destinations, the common
+    case, cause no writes.
     """
     doubted = {name for (name,) in tx.rows(sql("breakers_doubted"), (now - rules.window_us,))}
-    # Reports take the windows by name, then the gates as claims do: nobody waits for another in a circle.
+    # To avoid deadlocks, lock the windows in name order, then the gate rows in the same order as claims.
     told = sorted((one for one in tallies if one.failed or one.destination in doubted), key=lambda one: one.destination)
     windows = {one.destination: _add(tx, now, one, rules.window_start(now, one.longest_us)) for one in told}
     opening = {name for name, window in windows.items() if _opens(tx, now, name, window, rules)}
@@ -80,8 +82,10 @@ def _add(tx: Tx, now: int, one: DestinationTally, begun: int) -> Window:
 
 
 def _opens(tx: Tx, now: int, destination: str, window: Window, rules: BreakerRules) -> bool:
-    """Whether its breaker opens, if it is closed. What was under way when a destination was disabled opens none: it is
-    held already, and tried later.
+    """Return whether the window would open a closed circuit breaker.
+
+    Attempts that were in flight when a destination was disabled never open it: the destination's deliveries are already
+    held, and it is probed later.
     """
     if judge_breaker(rules, now, BreakerState(), window, Seen()) is None:
         return False
@@ -90,7 +94,7 @@ def _opens(tx: Tx, now: int, destination: str, window: Window, rules: BreakerRul
 
 
 def _move(tx: Tx, now: int, one: DestinationTally, window: Window, rules: BreakerRules, *, opens: bool) -> Breaker:
-    """Where the breaker stands after this."""
+    """Apply a worker's results to a destination's circuit breaker and return the new state."""
     rows = tx.rows(sql("breaker_find"), (one.destination,))
     standing = BreakerState()
     if rows:

@@ -1,7 +1,7 @@
-"""The pace of destinations that answer 429 without saying when to come back: a rate at their gate, learnt from what
-gets through. One transaction's body.
+"""Adaptive rate limits for destinations that return 429 without Retry-After.
 
-It is of the whole fleet, as every rate is. Where an operator or the configuration has set a limit, that stands.
+The rate is derived from the requests that succeed and, like every rate limit, applies across all workers. A limit set
+by an operator or the configuration takes precedence. All functions run in the caller's transaction.
 """
 
 from __future__ import annotations
@@ -17,26 +17,26 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 STEP_US: Final = 900_000
-"""A pace changes about once a second, however many workers report."""
+"""Minimum interval between changes to an adaptive rate, regardless of the number of workers."""
 QUIET_US: Final = 60_000_000
-"""A destination that nobody has called for so long is called as fast as work comes again."""
+"""Idle time after which a destination's adaptive rate limit is removed."""
 
 
 class Change(NamedTuple):
-    """Another pace for a gate; None: none any more."""
+    """A new adaptive rate for a limit scope. A ``rate`` of None removes the limit."""
 
     rate: Rate | None
     is_new: bool
 
 
 def is_learnt(tx: Tx, gate: Gate) -> bool:
-    """Whether a gate has a rate that answers have taught."""
+    """Return whether the scope has an adaptive rate limit."""
     row = gates.stored(tx, gate)
     return row is not None and row.origin == gates.ANSWERS
 
 
 def changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate, Change]:
-    """What follows from a report for the pace of each destination."""
+    """Compute the adaptive rate changes that follow from a worker's report."""
     held = {
         Gate(GateKind(kind), name): (Rate(tokens, per_us), at)
         for kind, name, tokens, per_us, at in tx.rows(sql("gates_paced"))
@@ -59,7 +59,7 @@ def changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate,
 
 
 def apply(tx: Tx, now: int, changed: Mapping[Gate, Change]) -> None:
-    """Hold these paces from now on. The gates are locked, where there are several."""
+    """Store adaptive rate changes. If there are several, the caller must have locked their gate rows."""
     for gate, (rate, is_new) in changed.items():
         origin = None if rate is None else gates.ANSWERS
         numbers = (

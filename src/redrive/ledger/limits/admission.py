@@ -1,11 +1,11 @@
-"""Ceilings on what may wait: what is counted, what an enqueue over one becomes, and when room is expected.
+"""Queue depth limits: rejecting or flagging enqueues, and estimating when to retry.
 
-A gate of a tenant, a destination or a handler may have a ceiling (``gate.max_waiting``). What waits under it counts,
-due, asleep and held alike: of a tenant all its deliveries, of a handler all of its own, of a destination those of the
-handler and tenant that are being enqueued. Where ``gate.when_full`` says so, an enqueue over a ceiling is accepted and
-flagged; otherwise the whole call is refused, and leaves nothing but a count.
+A tenant, destination or handler can have a limit (``gate.max_waiting``). All its waiting deliveries count, whether due,
+scheduled or held. For a destination, only deliveries with the same handler and tenant as the new one count. Depending
+on ``gate.when_full``, an enqueue over the limit is accepted and flagged, or the whole call is rejected and only a
+counter is updated.
 
-PostgreSQL has the same rules in ``postgres/functions/admission.sql``, because any language may call its functions.
+``postgres/functions/admission.sql`` implements the same rules, because clients in any language can enqueue in SQL.
 """
 
 from __future__ import annotations
@@ -20,29 +20,30 @@ from redrive.errors import TooMuchWaiting
 from redrive.ledger.records import iso
 
 OVER_CEILING: Final = "over_ceiling"
-"""The transition of a flagged delivery, and what flagged ones are counted under."""
+"""History entry kind and counter name for deliveries accepted above a queue depth limit."""
 CALLERS_PATH: Final = "connection"
-"""The path of orders in a caller's transaction: what they are refused is counted elsewhere, since that may be rolled
-back."""
+"""``Order.path`` for enqueues in the application's transaction. It may roll back, so rejections are counted outside."""
 ENGINES_PATH: Final = "engine"
-"""The path of the engine's own work: no ceiling keeps it out. What fills one may be what an event tells of, and one
-tenant's must not keep back a sweep of all tenants."""
+"""``Order.path`` for internally generated work, which is exempt from queue depth limits.
+
+An internal event may be reporting the backlog itself, and one tenant's full queue must not block a global sweep.
+"""
 VERSIONS: Final = 8
-"""Envelope versions of a handler that count together: the one that is written, and the seven before it."""
+"""Number of a handler's envelope versions that count towards its queue depth: the one enqueued and seven before it."""
 WINDOW_US: Final = 180_000_000
-"""How far back the rate is looked at that room is expected from."""
+"""Period over which throughput is measured to estimate when a full queue will have capacity."""
 DEFAULT_ROOM_US: Final = 5_000_000
-"""When to try again where nobody knows when there will be room: once every worker has looked for work again."""
+"""Suggested retry delay if throughput is unknown. Every worker polls at least once in this time."""
 MOST_ROOM_US: Final = 3_600_000_000
 
 
 def versions_of(envelope_version: int) -> range:
-    """The envelope versions whose deliveries count with one of this version."""
+    """Return the envelope versions that count towards the same queue depth as this one."""
     return range(max(1, envelope_version - VERSIONS + 1), envelope_version + 1)
 
 
 def room_us(leaving: int, done: int | None, span_us: int) -> int:
-    """Microseconds until ``leaving`` deliveries are gone, when ``done`` of them went in the last ``span_us``."""
+    """Estimate the microseconds needed to process ``leaving`` deliveries at a rate of ``done`` per ``span_us``."""
     if not done or done <= 0:
         return DEFAULT_ROOM_US
     return max(1_000_000, min(MOST_ROOM_US, math.ceil(leaving * max(span_us, 1_000_000) / done)))
@@ -59,8 +60,10 @@ def refused(
     done: int | None,
     span_us: int,
 ) -> Refusal:
-    """What a refused call is told. ``closed`` is until when pauses and blocks let nothing start there, 0 where none do;
-    ``done`` deliveries went in the last ``span_us``.
+    """Describe a rejected enqueue and estimate when to retry it.
+
+    ``closed`` is the time until which the scope is paused or blocked, or 0. ``done`` is the number of deliveries
+    processed in the last ``span_us``.
     """
     if needed > ceiling:
         return Refusal(gate, ceiling, waiting, needed, None, called)
@@ -72,18 +75,18 @@ def refused(
 
 
 def flag_reason(gate: Gate, called: str, ceiling: int, waiting: int) -> str:
-    """Why a delivery was flagged. More than the ceiling is not counted."""
+    """Format the reason stored with a delivery accepted above a queue depth limit. Counting stops at the limit."""
     shown = f"more than {ceiling}" if waiting > ceiling else str(waiting)
     return f"{gate.kind.label} {called}: {shown} waited, {ceiling} may"
 
 
 def flagged_by(reason: str) -> str:
-    """The gate in a :func:`flag_reason`: ``tenant acme``."""
+    """Extract the limit scope, such as ``tenant acme``, from a :func:`flag_reason` string."""
     return reason.rpartition(": ")[0]
 
 
 def refusal_of(info: str | None) -> Refusal | None:
-    """What PostgreSQL says of a refused call, as JSON."""
+    """Parse the JSON that PostgreSQL returns for a rejected enqueue."""
     if info is None:
         return None
     said = json.loads(info)
@@ -93,7 +96,7 @@ def refusal_of(info: str | None) -> Refusal | None:
 
 
 def too_much(refusal: Refusal, done: str) -> TooMuchWaiting:
-    """The error of a refused call. ``done``: what was not, ``enqueued`` or ``published``."""
+    """Build the error for a full queue. ``done`` is the verb for the hint: ``enqueued`` or ``published``."""
     gate, ceiling, waiting, needed, room = refusal[:5]
     shown = f"more than {ceiling:,}" if waiting > ceiling else f"{waiting:,}"
     wait = "delivery waits" if shown == "1" else "deliveries wait"

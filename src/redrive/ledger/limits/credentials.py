@@ -1,4 +1,4 @@
-"""The credentials of webhook destinations: who shares one, and which is refused. References are no secrets."""
+"""Lookups of webhook destination credentials. These expose only references to secrets, never their values."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
 SHARING: Final = 100
-"""Destinations of one credential scope that are looked at."""
+"""Maximum number of destinations returned for one credential scope."""
 
 
 def sharing(tx: Tx, scope: str) -> tuple[list[str], bool]:
-    """The destinations of a credential scope, and whether there are more than are looked at."""
+    """Return the destinations in a credential scope, and whether the list was truncated."""
     found = [one for one, whose in tx.rows(sql("pause_credentials"), (gates.LISTED,)) if whose == scope]
     return found[:SHARING], len(found) > SHARING
 
 
 def refused(tx: Tx, destination: str) -> str:
-    """``its credential is refused: Authorization from env:ACME_TOKEN``."""
+    """Describe a destination's rejected credential by its reference, such as ``Authorization from env:ACME_TOKEN``."""
     row = registry.find(tx, destination)
     settings = {} if row is None else json.loads(row.settings)
     sent = [

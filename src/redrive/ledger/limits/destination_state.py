@@ -1,6 +1,6 @@
-"""What else changes when a destination is disabled or enabled: its breaker, its next trial delivery, its history.
+"""Update a destination's circuit breaker, trial delivery and history when it is disabled or enabled.
 
-Each function is a part of the transaction that disables or enables it.
+These functions run in the transaction that disables or enables the destination.
 """
 
 from __future__ import annotations
@@ -14,25 +14,24 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 FIRST_PROBE_US: Final = BreakerRules().probe_us
-"""When redrive has disabled a destination, the first trial delivery goes to it after so long. The next ones go after as
-long again as it has been disabled, and once a day at least.
+"""Delay before the first trial delivery to an automatically disabled destination.
+
+Each later delay equals the time that the destination has been disabled so far, up to one day.
 """
 
 
 def disabled(tx: Tx, now: int, destination_id: str, why: str, probe_us: int = FIRST_PROBE_US) -> None:
-    """Redrive itself disables a destination: plan a trial delivery in ``probe_us``, close the breaker, note it in the
-    history.
-    """
+    """Record an automatic disable, close the circuit breaker and schedule a trial delivery in ``probe_us``."""
     tx.run(sql("destination_probe"), (destination_id, now + probe_us, None))
-    # Before the note: this waits for a claim that tries the destination now, whose line then comes first.
+    # This waits for any claim that is probing the destination, so that its history entry precedes the one below.
     close_breaker(tx, now, destination_id)
     gates.event(tx, now, Gate(GateKind.DESTINATION, destination_id), "disabled", why)
 
 
 def close_breaker(tx: Tx, now: int, destination_id: str) -> bool:
-    """Close a destination's breaker and forget what attempts there have shown. False: it was closed already.
+    """Close a destination's circuit breaker and reset its counts. Return False if it was already closed.
 
-    Locks the breaker's window before the gate, as workers' reports do, so that neither waits for the other in a circle.
+    Locks the breaker window before the gate row, in the same order as worker reports, to avoid deadlocks.
     """
     tx.run(sql("breaker_window_drop"), (destination_id,))
     found = tx.rows(sql("breaker_find"), (destination_id,))
@@ -44,8 +43,9 @@ def close_breaker(tx: Tx, now: int, destination_id: str) -> bool:
 
 
 def taken_over(tx: Tx, now: int, destination_id: str, why: str) -> bool:
-    """An operator disables a destination that redrive had already disabled: no trial delivery enables it again. False:
-    redrive had not disabled it.
+    """Convert an automatic disable to a manual one, so that no trial delivery re-enables the destination.
+
+    Returns False if the destination was not disabled automatically.
     """
     if not tx.run(sql("destination_taken_over"), (destination_id, why, now)):
         return False
@@ -54,7 +54,7 @@ def taken_over(tx: Tx, now: int, destination_id: str, why: str) -> bool:
 
 
 def enabled(tx: Tx, now: int, destination_id: str, why: str) -> None:
-    """A destination is enabled: cancel its trial delivery, and close its breaker, which may have been open for long."""
+    """Record that a destination was enabled, cancel its trial delivery and close its circuit breaker."""
     tx.run(sql("destination_probe"), (destination_id, None, None))
     close_breaker(tx, now, destination_id)
     gates.event(tx, now, Gate(GateKind.DESTINATION, destination_id), "enabled", why)

@@ -1,7 +1,7 @@
-"""What people call the things that gates stand over, and which gates they mean by a name.
+"""Conversion between limit scopes (gates) and the names that users see and type.
 
-A webhook destination's gate is stored under its ID, which no other has; one that handlers call so themselves, under
-just that name, whichever tenant the work belongs to. The two may be called the same.
+A webhook destination's scope is stored under its unique ID. A job's destination is a free-form name, stored as given
+and shared by all tenants. A webhook destination and a job destination can have the same name.
 """
 
 from __future__ import annotations
@@ -20,38 +20,38 @@ from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
 _LOOKED: Final = 10_000
-"""Routes with something waiting that are looked at."""
+"""Maximum number of routes with waiting deliveries to scan."""
 
 
 class Names:
-    """Gates and destinations as people call them, and as commands take them. Each is read once."""
+    """A formatter of limit scopes and destinations for messages and commands. Lookups are cached."""
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx
         self._known: dict[str, tuple[str, str, bool] | None] = {}
 
     def _find(self, name: str) -> tuple[str, str, bool] | None:
-        """Tenant and name of a registered destination, and whether another tenant has one called so."""
+        """Return a registered destination's tenant and name, and whether another tenant uses the same name."""
         if name not in self._known:
             rows = self._tx.rows(sql("why_destination"), (name,))
             self._known[name] = (rows[0][0], rows[0][1], bool(rows[0][6])) if rows else None
         return self._known[name]
 
     def destination(self, name: str) -> str:
-        """``orders``, or ``orders of tenant acme`` where others have one too; what is not registered as it is."""
+        """Return a display name: ``orders``, or ``orders of tenant acme`` if ambiguous. Job destinations are as is."""
         found = self._find(name)
         if found is None:
             return name
         return f"{found[1]} of tenant {found[0]}" if found[2] else found[1]
 
     def gate(self, gate: Gate) -> str:
-        """``destination orders``, ``everything``."""
+        """Return a scope's display name, such as ``destination orders`` or ``everything``."""
         if gate.kind is GateKind.DESTINATION:
             return f"destination {self.destination(gate.name)}"
         return f"credential scope {gate.name}" if gate.kind is GateKind.CREDENTIAL else str(gate)
 
     def options(self, gate: Gate) -> str:
-        """``--destination orders --tenant acme``, as commands about gates take it."""
+        """Return the CLI options that select a scope, such as ``--destination orders --tenant acme``."""
         if gate.kind is GateKind.ALL:
             return "--all"
         found = self._find(gate.name) if gate.kind is GateKind.DESTINATION else None
@@ -61,10 +61,10 @@ class Names:
 
 
 def labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[str, str]:
-    """Names of destination gates as people tell them apart; one that is missing is told by its name. ``tenants`` are
-    those that whoever asks may know of.
+    """Map destination scope names to unambiguous labels, for the ``tenants`` that the caller may see.
 
-    ``acme``; ``acme of tenant one`` where several have one; ``acme (handlers' own)`` beside a registered one.
+    A label includes the tenant if several tenants use the name, and marks a job destination that shares its name with a
+    webhook destination. Names that are not in the result need no label.
     """
     rows = [row for row in registry.listed(tx, None) if tenants is None or row.tenant in tenants]
     count = Counter(row.name for row in rows)
@@ -75,15 +75,15 @@ def labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[str, str]:
 
 
 def called(tx: Tx, gate: Gate) -> str:
-    """A gate as people call it, for one message: ``destination acme``."""
+    """Return the display name of one limit scope, such as ``destination acme``."""
     return Names(tx).gate(gate)
 
 
 def destination(tx: Tx, name: str, tenant: str | None) -> list[Gate]:
-    """The gates that a destination's name or ID may mean: a registered one's, then that of handlers' own.
+    """Return the scopes that a destination name or ID can refer to: the webhook destination, then the job destination.
 
-    Raises :class:`InvalidInput` for a name that several tenants have, and :class:`NotFound` for an ID that nobody has
-    and for a name that ``tenant`` does not have.
+    Raises :class:`InvalidInput` if several tenants use the name, and :class:`NotFound` for an unknown ID or a name that
+    ``tenant`` does not have.
     """
     found = [row for row in registry.listed(tx, tenant) if name in (row.destination_id, row.name)]
     if len(found) > 1:
@@ -108,9 +108,9 @@ def destination(tx: Tx, name: str, tenant: str | None) -> list[Gate]:
 
 
 def unknown(tx: Tx, *, destination: str | None, handler: str | None, tenant: str | None) -> NotFound | None:
-    """For a search that found nothing: the first of its names that nothing is known by, and which may have been meant.
+    """Explain an empty search result: return an error for the first unknown name, with a spelling suggestion.
 
-    None: all of them are known. ``destination`` is a registered one's ID, or what handlers call one of their own.
+    Returns None if all names are known. ``destination`` is a webhook destination's ID or a job destination's name.
     """
     for kind, name in ((GateKind.DESTINATION, destination), (GateKind.HANDLER, handler), (GateKind.TENANT, tenant)):
         if not name or seen(tx, Gate(kind, name)):
@@ -125,7 +125,7 @@ def unknown(tx: Tx, *, destination: str | None, handler: str | None, tenant: str
 
 
 def seen(tx: Tx, gate: Gate) -> bool:
-    """Whether anything is known of what a gate stands over: work, a destination, a worker, or that gate itself."""
+    """Return whether the scope's name appears in any delivery, destination, worker or gate row."""
     if gate in (Gate(GateKind.ALL), Gate(GateKind.HANDLER, WEBHOOK)):
         return True
     if gate.kind is GateKind.DESTINATION and registry.find(tx, gate.name) is not None:
@@ -136,12 +136,12 @@ def seen(tx: Tx, gate: Gate) -> bool:
 
 
 def _awaited(tx: Tx) -> set[str]:
-    """The handlers that something waits for: it may be that no worker has ever had one."""
+    """Return the handlers with waiting deliveries, including handlers that no worker has ever registered."""
     return {tx.rows(sql("route_name"), (route,))[0][0] for (route,) in tx.rows(sql("routes_waiting"), (_LOOKED,))}
 
 
 def near(tx: Tx, gate: Gate, tenant: str | None = None) -> str | None:
-    """A known name of the same kind that is nearly this one; of ``tenant``'s destinations where one is given."""
+    """Return the most similar known name of the same kind. With ``tenant``, search only that tenant's destinations."""
     if tenant is not None:
         known = [row.name for row in registry.listed(tx, tenant)]
     else:

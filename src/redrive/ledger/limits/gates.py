@@ -1,8 +1,8 @@
-"""Gates as operators and the engine set them: limits, and blocks. Each function is one transaction's body.
+"""Read and change the limits and blocks on limit scopes (gates), in the caller's transaction.
 
-A gate has a row only while something is in force at it. Claims read the rows; see ``reserve_2`` (PostgreSQL) and
-:mod:`redrive.ledger.sqlite.fair`. Whoever changes what may start takes ``gates_lock`` first: once such a change has
-returned, nothing starts against it.
+A scope has a ``gate`` row only while a restriction applies to it. Claims read these rows; see ``reserve_2``
+(PostgreSQL) and :mod:`redrive.ledger.sqlite.fair`. Changes to limits and pauses acquire ``gates_lock`` first, so that
+no attempt starts in violation of a change after it has returned.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ from redrive.ledger.tx import Tx
 OPERATOR: Final = "operator"
 CONFIGURATION: Final = "configuration"
 ANSWERS: Final = "answers"
-"""A pace that a destination's 429s have taught; see :mod:`redrive.ledger.limits.adaptive_rate`."""
+"""Origin of an adaptive rate limit derived from 429 responses. See :mod:`redrive.ledger.limits.adaptive_rate`."""
 LISTED: Final = 10_000
 _LONGER_US: Final = 1_000_000
-"""A block that grows by less is not worth another line in the history."""
+"""Minimum extension of a block that gets its own history entry."""
 
 
 class StoredGate(NamedTuple):
-    """A gate's row: ``gate_find`` and ``gate_list``, in their order."""
+    """A row of the ``gate_find`` or ``gate_list`` statement."""
 
     kind: int
     name: str
@@ -43,7 +43,7 @@ class StoredGate(NamedTuple):
     interval_ns: int | None
     burst: int | None
     tat_ns: int
-    """When the bucket is full again."""
+    """Time at which the token bucket will be full again, in nanoseconds."""
     concurrency: int | None
     weight: int
     max_waiting: int | None
@@ -73,7 +73,7 @@ class StoredGate(NamedTuple):
 
     @property
     def limit(self) -> Limit:
-        """What somebody has set here. A pace that answers have taught is nobody's."""
+        """The limit set by an operator or the configuration. Excludes adaptive rate limits."""
         if self.origin == ANSWERS:
             return Limit()
         return Limit(self.rate, self.burst, self.concurrency, self.weight, self.max_waiting, WhenFull(self.when_full))
@@ -81,24 +81,24 @@ class StoredGate(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class GateView(Record):
-    """One gate with something in force. Times are microseconds UTC."""
+    """The limits, block, pause and circuit breaker state of one limit scope. Timestamps are in microseconds UTC."""
 
     kind: str
     name: str
     rate: str | None
     burst: int | None
     tokens: int | None
-    """Attempts that may start now."""
+    """Number of attempts that the rate limit allows to start now."""
     concurrency: int | None
     in_use: int
-    """Open leases that hold a place under ``concurrency``."""
+    """Number of running attempts that count towards ``concurrency``."""
     utilisation: float | None
-    """The share of the rate's bucket, or of the places, that is in use: the larger one; 1 is full."""
+    """Fraction in use of the token bucket or the concurrency limit, whichever is higher. 1 means saturated."""
     weight: int
     max_waiting: int | None
     when_full: str
     origin: str | None
-    """Of the limits: ``operator``, ``configuration``, or ``answers`` for a rate that its answers 429 have taught."""
+    """Source of the limits: ``operator``, ``configuration``, or ``answers`` for a rate adapted to 429 responses."""
     limited_by: str | None
     limited_at: int | None
     blocked_at: int | None
@@ -106,13 +106,13 @@ class GateView(Record):
     blocked_why: str | None
     paused: bool
     paused_until_at: int | None
-    """None while paused: until somebody resumes."""
+    """Scheduled end of the pause. None if the scope is not paused or is paused indefinitely."""
     breaker: str
     breaker_since_at: int | None
     breaker_until_at: int | None
-    """When the next delivery tries it, or the one that tries it now must have ended."""
+    """Time of the circuit breaker's next trial delivery, or the deadline of the running one."""
     next_token_at: int | None
-    """When the next attempt may start, where no token is left."""
+    """Time at which the rate limit allows the next attempt. None while tokens are available."""
 
     @property
     def gate(self) -> Gate:
@@ -120,7 +120,7 @@ class GateView(Record):
 
     @property
     def limit(self) -> Limit:
-        """What somebody has set here. A pace that answers have taught is nobody's."""
+        """The limit set by an operator or the configuration. Excludes adaptive rate limits."""
         if self.origin == ANSWERS:
             return Limit()
         rate, full = None if self.rate is None else Rate.parse(self.rate), WhenFull[self.when_full.upper()]
@@ -128,17 +128,17 @@ class GateView(Record):
 
     @property
     def in_force(self) -> bool:
-        """Whether anything still is: a row in which all is over stays until a worker tidies up."""
+        """Whether any restriction still applies. Expired rows remain until a worker deletes them."""
         return self.origin is not None or self.blocked_until_at is not None or self.paused or self.breaker != "closed"
 
     @property
     def full(self) -> bool:
-        """Whether every place is taken."""
+        """Whether the concurrency limit has been reached."""
         return self.concurrency is not None and self.in_use >= self.concurrency
 
 
 def view(row: StoredGate, now: int) -> GateView:
-    """What a gate's row means at a time."""
+    """Compute a scope's state at ``now`` from its stored row."""
     left = next_token_at = None
     used = []
     if row.interval_ns is not None and row.burst is not None:
@@ -179,7 +179,7 @@ def view(row: StoredGate, now: int) -> GateView:
 
 
 def check(gate: Gate, limit: Limit) -> None:
-    """Raises :class:`InvalidInput` for a limit that this kind of gate cannot have."""
+    """Raise :class:`InvalidInput` if the limit is not valid for this kind of scope."""
     if limit.weight != 1 and gate.kind is not GateKind.TENANT:
         raise InvalidInput("only a tenant has a weight", param="weight", hint="give --tenant")
     if limit.max_waiting is not None and gate.kind in (GateKind.ALL, GateKind.CREDENTIAL):
@@ -195,7 +195,7 @@ def check(gate: Gate, limit: Limit) -> None:
 
 
 def stored(tx: Tx, gate: Gate) -> StoredGate | None:
-    """A gate's row, or None where nothing is in force at it."""
+    """Return a scope's stored row, or None if it has no restrictions."""
     rows = tx.rows(sql("gate_find"), (int(gate.kind), gate.name))
     return StoredGate._make(rows[0]) if rows else None
 
@@ -205,30 +205,30 @@ def _listed(tx: Tx) -> list[StoredGate]:
 
 
 def find(tx: Tx, now: int, gate: Gate) -> GateView | None:
-    """One gate, or None where nothing is in force at it."""
+    """Return a scope's current state, or None if it has no restrictions."""
     row = stored(tx, gate)
     return None if row is None else view(row, now)
 
 
 def every(tx: Tx, now: int) -> list[GateView]:
-    """Every gate with something in force, by kind and name."""
+    """Return all scopes with restrictions, ordered by kind and name."""
     return [view(row, now) for row in _listed(tx)]
 
 
 def limit_at(tx: Tx, gate: Gate) -> Limit:
-    """What somebody has set at a gate; an empty limit where nobody has."""
+    """Return the limit set for a scope, or an empty limit if there is none."""
     row = stored(tx, gate)
     return Limit() if row is None else row.limit
 
 
 def over(tx: Tx, now: int, handler: str, destination: str, tenant: str) -> list[GateView]:
-    """The gates that stand over a delivery, in the order of their kinds."""
+    """Return the restricted scopes that apply to a delivery, ordered by kind."""
     found = [find(tx, now, gate) for gate in names(tx, handler, destination, tenant)]
     return [one for one in found if one is not None]
 
 
 def names(tx: Tx, handler: str, destination: str, tenant: str) -> list[Gate]:
-    """Every gate that may stand over a delivery."""
+    """Return all limit scopes that a delivery belongs to."""
     listed = [Gate(GateKind.ALL), Gate(GateKind.HANDLER, handler)]
     if destination:
         listed.append(Gate(GateKind.DESTINATION, destination))
@@ -238,7 +238,7 @@ def names(tx: Tx, handler: str, destination: str, tenant: str) -> list[Gate]:
 
 
 def credential_of(tx: Tx, handler: str, destination: str) -> str | None:
-    """The credential scope of a webhook destination, or None."""
+    """Return the credential scope of a webhook destination, or None."""
     if not has_registered_destinations(handler):
         return None
     rows = tx.rows(sql("credential_of"), (destination,))
@@ -247,7 +247,7 @@ def credential_of(tx: Tx, handler: str, destination: str) -> str | None:
 
 
 def answering(tx: Tx, handler: str, destination: str) -> Gate:
-    """Whom a destination's answer speaks for: itself, or all that share its credential."""
+    """Return the scope that a destination's 429 responses apply to: its credential scope if set, otherwise itself."""
     credential = credential_of(tx, handler, destination)
     return Gate(GateKind.CREDENTIAL, credential) if credential else Gate(GateKind.DESTINATION, destination)
 
@@ -263,10 +263,10 @@ def set_limit(
     origin: str = OPERATOR,
     cleared: bool = False,
 ) -> GateView:
-    """Permit just this much at a gate from now on; an empty limit clears it. Open leases count at once.
+    """Replace a scope's limit, or clear it if ``limit`` is empty. Running attempts count towards it immediately.
 
-    What an operator has set stays until an operator clears it, whatever the configuration says. Raises
-    :class:`InvalidInput` as :func:`check`. ``cleared`` is what the audit trail calls it.
+    An operator's limit overrides the configuration until an operator clears it. With ``cleared``, the audit log records
+    the change as ``limit.cleared``. Raises :class:`InvalidInput` if :func:`check` fails.
     """
     check(gate, limit)
     limit = _filled(limit)
@@ -314,9 +314,9 @@ def clear_limit(
     reason: str | None = None,
     configured: Mapping[Gate, Limit] | None = None,
 ) -> GateView:
-    """Take an operator's limit away; what the configuration permits there holds again.
+    """Remove an operator's limit and restore the configured limit, if any.
 
-    Raises :class:`NotFound` where there is none, and :class:`Conflict` for one that ``configured`` itself has.
+    Raises :class:`NotFound` if the scope has no limit, and :class:`Conflict` if the limit comes from ``configured``.
     """
     tx.rows(sql("gates_lock"))
     row = stored(tx, gate)
@@ -338,11 +338,11 @@ def clear_limit(
 
 
 def apply_configured(tx: Tx, now: int, limits: Mapping[Gate, Limit], *, actor: str) -> None:
-    """Make the configuration's limits hold, but where an operator has set others. Repeating it changes nothing."""
+    """Apply the configured limits, except where an operator has overridden them. Idempotent."""
     for gate, limit in limits.items():
         check(gate, limit)
     if not _amiss(tx, limits):
-        return  # as nearly always: no claim has to wait
+        return  # the common case: avoid the lock, which would block claims
     tx.rows(sql("gates_lock"))
     amiss = _amiss(tx, limits)
     lock_rows(tx, amiss.keys())
@@ -351,7 +351,7 @@ def apply_configured(tx: Tx, now: int, limits: Mapping[Gate, Limit], *, actor: s
 
 
 def _amiss(tx: Tx, limits: Mapping[Gate, Limit]) -> dict[Gate, Limit]:
-    """Where something else is in force than the configuration says and no operator has said so."""
+    """Return the changes needed to match the configuration, skipping limits set by an operator."""
     known = {row.gate: row for row in _listed(tx) if row.origin not in (None, ANSWERS)}
     found = {gate: Limit() for gate, row in known.items() if row.origin == CONFIGURATION and gate not in limits}
     for gate, limit in limits.items():
@@ -365,14 +365,14 @@ def _amiss(tx: Tx, limits: Mapping[Gate, Limit]) -> dict[Gate, Limit]:
 
 
 def _filled(limit: Limit) -> Limit:
-    """As it is stored: with its burst."""
+    """Return the limit as it is stored, with the default burst filled in."""
     if limit.rate is None or limit.burst is not None:
         return limit
     return replace(limit, burst=limit.rate.default_burst)
 
 
 def _limit_json(limit: Limit) -> str | None:
-    """A limit as the audit stores it."""
+    """Serialize a limit for the audit log."""
     if limit.empty:
         return None
     values = {name: value for name, value in asdict(limit).items() if value is not None}
@@ -383,12 +383,12 @@ def _limit_json(limit: Limit) -> str | None:
 
 
 def lock_rows(tx: Tx, there: Collection[Gate] = (), made: Collection[Gate] = ()) -> None:
-    """Lock gates for a transaction that changes several, in the order in which claims do, so that no two transactions
-    wait for each other. Those of ``made`` that have no row get one first, in the order of their names, because another
-    transaction may be making the same.
+    """Lock several gate rows in the same order as claims do, to avoid deadlocks.
+
+    Missing rows for ``made`` are inserted first, in name order, because another transaction may insert the same rows.
     """
     if tx.dialect == "sqlite" or len({*there, *made}) < 2:
-        return  # SQLite has one writer; and whoever needs a single lock waits for it without holding another
+        return  # no deadlock is possible with SQLite's single writer, or with only one lock
     if made:
         tx.run(sql("gates_make"), (_keys(made),))
     tx.rows(sql("gate_rows_lock"), (_keys({*there, *made}),))
@@ -399,7 +399,7 @@ def _keys(gates: Collection[Gate]) -> str:
 
 
 def block(tx: Tx, now: int, gate: Gate, until: int, why: str) -> None:
-    """Let nothing start there before ``until``; a longer block stays."""
+    """Block new attempts in a scope until ``until``. An existing longer block is kept."""
     row = stored(tx, gate)
     before = 0 if row is None else row.blocked_until
     tx.post(sql("gate_block"), (int(gate.kind), gate.name, now, until, why))
@@ -408,7 +408,10 @@ def block(tx: Tx, now: int, gate: Gate, until: int, why: str) -> None:
 
 
 def unblock(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str, closed: bool = False) -> None:
-    """Let a blocked gate go; ``closed`` says that its breaker was open, and no longer is. Raises :class:`NotFound`."""
+    """Remove a scope's block. Set ``closed`` if the caller has just closed the scope's circuit breaker.
+
+    Raises :class:`NotFound` if the scope is not blocked and ``closed`` is false.
+    """
     standing = find(tx, now, gate)
     if not tx.run(sql("gate_unblock"), (int(gate.kind), gate.name, now)) and not closed:
         raise NotFound(f"{called(tx, gate)} is not blocked, and its breaker is not open", param="gate")
@@ -421,18 +424,18 @@ def unblock(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str, closed: bo
 
 
 def event(tx: Tx, now: int, gate: Gate, what: str, why: str, until: int | None = None) -> None:
-    """A line in a gate's history."""
+    """Append an entry to a scope's history."""
     tx.run(sql("gate_event_insert"), (now, until, int(gate.kind), gate.name, what, why))
 
 
 def history(tx: Tx, gate: Gate, limit: int = 20) -> list[tuple[int, int | None, str, str]]:
-    """(at, until, what, why), newest first."""
+    """Return a scope's history as (time, end time, event, reason) tuples, newest first."""
     rows: list[Any] = tx.rows(sql("gate_events"), (int(gate.kind), gate.name, limit))
     return [tuple(row) for row in rows]
 
 
 def tidy(tx: Tx, now: int) -> int:
-    """Drop the rows of gates at which nothing is in force any more; returns how many."""
+    """Delete the gate rows that no longer restrict anything, and return the number deleted."""
     gone = tx.rows(sql("gate_tidy"), (now,))
     for (number,) in gone:
         tx.run(sql("permits_drop"), (number,))

@@ -1,13 +1,12 @@
-"""Pauses, and ages that stand still under them. Each function is one transaction's body, or a part of one.
+"""Pauses and the deadline extensions that they cause. All functions run in the caller's transaction.
 
-A pause stands at a gate: while it is in force nothing starts there, and waiting costs nothing. What is running when it
-is placed runs to its end. Its record is never lost: placed once, ended once.
+While a limit scope is paused, no attempt starts in it. Running attempts finish normally. Each pause is recorded
+permanently and ends once.
 
-Under a pause that stops ages, what waits does not expire and afterwards has as much age left as it had. Nothing is
-written while it waits, but where a deadline comes: then, and when the pause has ended, each delivery is given what
-its age lost, as an entry ``age_extended`` on its own history. What it is given is the time that it has waited under
-any such pause since the last such entry, so that two pauses at once never count twice. The age of what is being
-attempted runs on.
+A pause can also stop aging, so that paused time does not count towards a delivery's maximum age. Deadlines are extended
+lazily: when a deadline is reached, and when the pause ends. Each extension adds an ``age_extended`` entry to the
+delivery's history. It covers the time spent under any such pause since the previous entry, so overlapping pauses count
+once. A delivery keeps aging while an attempt is running.
 """
 
 from __future__ import annotations
@@ -29,26 +28,26 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Row, Tx
 
 OVER: Final = "its time was over"
-"""Why a pause has ended by itself."""
+"""Reason stored when a timed pause expires."""
 ENGINE: Final = "redrive"
 CHUNK: Final = 1000
-"""Deliveries whose deadlines one transaction extends."""
+"""Maximum number of deadlines extended per transaction."""
 WINDOW: Final = 5000
-"""Deliveries that one transaction looks at for that."""
+"""Maximum number of deliveries scanned per transaction when extending deadlines."""
 _OPEN: Final = 1000
 _HISTORY: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
 class Board:
-    """The pauses in force, to be looked up for many deliveries."""
+    """A snapshot of the active pauses, for checking many deliveries without further queries."""
 
     pauses: tuple[PauseView, ...] = ()
     credentials: Mapping[str, str] = field(default_factory=dict)
-    """Destination IDs to credential scopes; empty where no scope is paused."""
+    """Credential scope by destination ID. Empty unless a credential scope is paused."""
 
     def over(self, handler: str, destination: str, tenant: str) -> list[PauseView]:
-        """The pauses that stand over a delivery."""
+        """Return the pauses that apply to a delivery."""
         if not self.pauses:
             return []
         credential = self.credentials.get(destination) if has_registered_destinations(handler) else None
@@ -56,7 +55,7 @@ class Board:
 
 
 class Aging(NamedTuple):
-    """What the age of a live delivery depends on: ``age_rows``, in its order."""
+    """A row of the ``age_rows`` statement: the data needed to extend an unfinished delivery's deadline."""
 
     seq: int
     disposition: int
@@ -69,22 +68,22 @@ class Aging(NamedTuple):
     tenant: str
     credential: str | None
     began_at: int
-    """When the age of this generation began."""
+    """Time from which the age of the current generation is measured."""
     extended_at: int
-    """When its deadline was last extended for a pause; 0: never."""
+    """Time of the last deadline extension for a pause, or 0 if there was none."""
 
 
 class GivenBack(NamedTuple):
-    """What one step of extending deadlines after a pause has done."""
+    """The result of extending one batch of deadlines after a pause."""
 
     done: bool
-    """Whether no delivery is left that waited under the pause."""
+    """Whether all deliveries affected by the pause have been processed."""
     moved: bool
-    """Whether the step got any further: if not, what is left is locked or being attempted."""
+    """Whether the batch made progress. If not, the remaining deliveries are locked or running."""
 
 
 def view(row: Row) -> PauseView:
-    """One row of the statements ``pause_...``."""
+    """Build a record from a row of a ``pause_...`` statement."""
     number, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, _ = row
     return PauseView(
         number=number,
@@ -102,7 +101,7 @@ def view(row: Row) -> PauseView:
 
 
 def gate_of(pause: PauseView) -> Gate:
-    """Where it stands."""
+    """Return the limit scope that a pause applies to."""
     return Gate(GateKind[pause.kind.upper()], pause.name)
 
 
@@ -125,10 +124,10 @@ def place(
     stop_age: bool = False,
     replace: bool = False,
 ) -> PauseView:
-    """Let nothing start at a gate from the commit on; for so long, or until somebody resumes.
+    """Pause a scope, from the commit on, for ``for_us`` microseconds or until it is resumed.
 
-    With ``replace`` a pause that is in force there ends in the same transaction, and nothing starts in between. Raises
-    :class:`Conflict` where one is in force otherwise, and :class:`InvalidInput`.
+    If the scope is already paused, ``replace`` swaps the pauses atomically; otherwise :class:`Conflict` is raised.
+    Raises :class:`InvalidInput` for an invalid duration or scope name.
     """
     if for_us is not None and for_us <= 0:
         raise InvalidInput("a pause lasts longer than that", param="for", hint="as in 2h or 90s")
@@ -161,9 +160,9 @@ def place(
 
 
 def resume(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str) -> PauseView:
-    """End the pause at a gate; what waited there may start at once. Ages are given back by :func:`give_back`.
+    """End a scope's pause so that its deliveries can start immediately. :func:`give_back` extends their deadlines.
 
-    Raises :class:`NotFound` where none is in force.
+    Raises :class:`NotFound` if the scope is not paused.
     """
     tx.rows(sql("gates_lock"))
     standing = find(tx, now, gate)
@@ -175,7 +174,7 @@ def resume(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str) -> PauseVie
 
 
 def find(tx: Tx, now: int, gate: Gate) -> PauseView:
-    """The pause in force at a gate. Raises :class:`NotFound` where there is none."""
+    """Return a scope's active pause. Raises :class:`NotFound` if there is none."""
     standing = _at(tx, gate)
     if standing is None or not standing.in_force(now):
         raise NotFound(
@@ -185,7 +184,7 @@ def find(tx: Tx, now: int, gate: Gate) -> PauseView:
 
 
 def _pause_json(pause: PauseView, **more: str) -> str:
-    """A pause as the audit stores it."""
+    """Serialize a pause for the audit log."""
     until = None if pause.until_at is None else iso(pause.until_at)
     return json.dumps({"age": pause.age, "pause": pause.number, "until": until, **more})
 
@@ -197,7 +196,7 @@ def _at(tx: Tx, gate: Gate) -> PauseView | None:
 
 def _end(tx: Tx, now: int, pause: PauseView, ended_at: int, by: str, why: str) -> None:
     if not tx.run(sql("pause_end"), (pause.number, ended_at, by, why, now)):
-        return  # somebody else was first
+        return  # another transaction already ended it
     gate = gate_of(pause)
     tx.run(sql("pause_gate_open"), (int(gate.kind), gate.name, pause.number))
     if by == ENGINE:
@@ -208,12 +207,12 @@ def _end(tx: Tx, now: int, pause: PauseView, ended_at: int, by: str, why: str) -
 
 
 def in_force(tx: Tx, now: int) -> tuple[PauseView, ...]:
-    """The pauses in force, in the order of their beginning."""
+    """Return the active pauses, oldest first."""
     return tuple(pause for pause in _open(tx) if pause.in_force(now))
 
 
 def board(tx: Tx, now: int) -> Board:
-    """The pauses in force, and what it takes to look deliveries up."""
+    """Load the active pauses and the credential scopes needed to match deliveries against them."""
     found = in_force(tx, now)
     shared: dict[str, str] = {}
     if any(pause.kind == "credential" for pause in found):
@@ -222,7 +221,7 @@ def board(tx: Tx, now: int) -> Board:
 
 
 def over(tx: Tx, handler: str, destination: str, tenant: str) -> list[PauseView]:
-    """Every pause that ever stood over such a delivery, as far as is listed, oldest first."""
+    """Return the past and active pauses of a delivery's scopes, oldest first, up to 100 per scope."""
     found: list[PauseView] = []
     for gate in gates.names(tx, handler, destination, tenant):
         found += [view(row) for row in tx.rows(sql("pause_of"), (int(gate.kind), gate.name, _HISTORY))]
@@ -233,7 +232,7 @@ def over(tx: Tx, handler: str, destination: str, tenant: str) -> list[PauseView]
 
 
 def stopping(tx: Tx) -> list[PauseView]:
-    """The pauses that stop ages, in force or not yet given back. Almost always none."""
+    """Return the pauses that stop aging and are active or still have deadlines to extend. Usually empty."""
     return [pause for pause in _open(tx) if pause.age == "stop"]
 
 
@@ -242,9 +241,9 @@ def _open(tx: Tx) -> list[PauseView]:
 
 
 def lost(row: Aging, pauses: Iterable[PauseView], now: int) -> int:
-    """Microseconds that a delivery has waited under these pauses since its age began or was last given back.
+    """Return the microseconds that a delivery has spent paused and that are not yet added to its deadline.
 
-    Of one that is being attempted, up to the attempt's start.
+    For a running delivery, only the time before the attempt started counts.
     """
     since = max(row.began_at, row.extended_at)
     until = now if row.started_at is None else row.started_at
@@ -261,16 +260,14 @@ def lost(row: Aging, pauses: Iterable[PauseView], now: int) -> int:
 
 
 def lost_of(tx: Tx, now: int, seq: int) -> int:
-    """:func:`lost` of one delivery, which the caller has locked."""
+    """Return the deadline extension, in microseconds, owed to a delivery that the caller has locked."""
     pauses = stopping(tx)
     rows = _rows(tx, [seq]) if pauses else {}
     return lost(rows[seq], pauses, now) if seq in rows else 0
 
 
 def spare(tx: Tx, now: int, seq: int, pauses: Sequence[PauseView]) -> bool:
-    """Extend a waiting delivery's deadline by the time it spent under pauses that stop ages. False: it has passed even
-    so.
-    """
+    """Extend a waiting delivery's deadline by its paused time. Return False if it would still be expired."""
     row = _rows(tx, [seq])[seq]
     amount = lost(row, pauses, now)
     if not amount or row.deadline_at + amount <= now:
@@ -280,7 +277,7 @@ def spare(tx: Tx, now: int, seq: int, pauses: Sequence[PauseView]) -> bool:
 
 
 def give(tx: Tx, now: int, amounts: Mapping[Aging, int]) -> None:
-    """Extend deadlines of waiting deliveries, each by its microseconds, and say so on their histories."""
+    """Extend each waiting delivery's deadline by the given microseconds and record that in its history."""
     if amounts:
         table = json.dumps([[row.seq, amount, row.generation, row.fence] for row, amount in amounts.items()])
         changed = len(tx.rows(sql("age_extend"), (table,)))
@@ -290,21 +287,21 @@ def give(tx: Tx, now: int, amounts: Mapping[Aging, int]) -> None:
 
 
 def give_one(tx: Tx, now: int, seq: int, amount: int) -> None:
-    """:func:`give` to one waiting delivery, which the caller has locked."""
+    """Extend the deadline of one waiting delivery, which the caller has locked."""
     give(tx, now, {_rows(tx, [seq])[seq]: amount})
 
 
 def tick(tx: Tx, now: int) -> bool:
-    """End the first pause whose time is over, or give back a chunk of ages of one that has ended.
+    """End one expired pause, or extend one batch of deadlines for an ended pause.
 
-    True: something was done, and there may be more.
+    Returns True if it made progress and should be called again.
     """
     rows = tx.rows(sql("pause_next"), (now,))
     if not rows:
         return False
     pause = view(rows[0])
     if pause.ended_at is None:
-        assert pause.until_at is not None  # it is over
+        assert pause.until_at is not None  # only a timed pause can expire
         _end(tx, now, pause, pause.until_at, ENGINE, OVER)
         gates.tidy(tx, now)
         return True
@@ -312,15 +309,15 @@ def tick(tx: Tx, now: int) -> bool:
 
 
 def give_back(tx: Tx, now: int, number: int) -> GivenBack:
-    """Give back the next chunk of ages of a pause that has ended."""
+    """Extend the next batch of deadlines for an ended pause."""
     rows = tx.rows(sql("pause_lock"), (number,))
     return _give_back(tx, now, rows[0]) if rows else GivenBack(done=True, moved=False)
 
 
 def _give_back(tx: Tx, now: int, ended: Row) -> GivenBack:
-    """Extend the deadlines of the next chunk of deliveries that waited under a pause, in seq order.
+    """Extend the deadlines of the next batch of deliveries affected by a pause, in seq order.
 
-    One that is locked, or that is being attempted and has lost time, has to wait: the next call begins with it.
+    If a delivery is locked, or is running and owed an extension, the next call starts from that delivery.
     """
     pause, after = view(ended), ended[-1]
     steady(tx, sort=False)

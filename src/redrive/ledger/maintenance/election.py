@@ -1,4 +1,4 @@
-"""Background jobs that one worker of the whole fleet does for everybody, in turns."""
+"""Election of one worker to run each periodic maintenance job."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from redrive.ledger.statements import sql
 
 
 def take_turn(ledger: Ledger, job: str, every_s: float) -> bool:
-    """Whether this process is to do ``job`` now: of all that ask, one is, every ``every_s`` seconds. Blocks."""
+    """Return whether this process should run ``job`` now. One caller wins every ``every_s`` seconds. Blocks."""
     every_us = int(every_s * 1e6)
     rows = ledger.peek_sync(lambda tx: tx.rows(sql("maintenance_ran"), (job,)))
     if rows and rows[0][0] > ledger.estimate() - every_us:

@@ -1,4 +1,4 @@
-"""What pauses, gates and counts leave behind: pauses whose time is over end, idle gates go, and so does old history."""
+"""Periodic cleanup: end expired pauses, merge rejection counts, and delete unused gate rows and old history."""
 
 from __future__ import annotations
 
@@ -12,14 +12,15 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 HISTORY_US: Final = 90 * DAY
-"""What happened to gates is kept for so long."""
+"""Retention period of limit scope history."""
 CHUNK: Final = 1000
 
 
 def clean_up(ledger: Ledger, stop: threading.Event | None = None) -> bool:
-    """Do all there is to do, in short transactions; False: nothing was. Blocks; several at once are harmless.
+    """Run all pending cleanup in short transactions. Return False if there was nothing to do.
 
-    Once ``stop`` is set it ends after the transaction that it is in; the next call goes on from there.
+    Blocks, and is safe to run concurrently. If ``stop`` is set, it returns after the current transaction and the next
+    call continues the work.
     """
     now = ledger.estimate()
     # An idle worker writes nothing.
@@ -32,7 +33,7 @@ def clean_up(ledger: Ledger, stop: threading.Event | None = None) -> bool:
 
 
 def _step(tx: Tx, now: int) -> bool:
-    """True: there may be more to do."""
+    """Run one cleanup step and return whether more work may remain."""
     if pauses.tick(tx, now):
         return True
     gates.tidy(tx, now)

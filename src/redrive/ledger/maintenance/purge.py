@@ -1,10 +1,9 @@
-"""Retention at work: what has ended long enough ago is taken, and its identity stays as a tombstone.
+"""Ledger retention: delete old finished deliveries and keep a tombstone of each for deduplication.
 
-A delivery is taken whole or not at all: never while it is live, never under an open dead letter. Deliveries are walked
-in the order in which they were accepted, a span at a time, reading only; what is due in a span is deleted in short
-transactions that lock nothing anybody works on and wait for nobody. Of each span that was looked at the ledger keeps
-the earliest end of what is left, so that the next run looks only where something is due. A run that is killed has
-finished some transactions; the next one goes on.
+Each delivery is deleted atomically, and never while it is unfinished or has an open dead letter. A read-only scan
+visits deliveries in enqueue order, one span (range of seqs) at a time. Expired deliveries are deleted in short
+transactions that neither lock active rows nor wait for locks. The ledger stores the earliest finish time left in each
+span, so later runs scan only spans with expired deliveries. If a run is killed, the next run continues its work.
 """
 
 from __future__ import annotations
@@ -27,13 +26,13 @@ from redrive.ledger.tables.retention import ENDED, Purged, RetentionRules
 from redrive.ledger.tx import Row, Tx, int_array
 
 CHUNK: Final = 500
-"""Deliveries, or tombstones, that are deleted in one transaction."""
+"""Default number of deliveries or tombstones deleted per transaction."""
 PURGED: Final = "retention.purged"
-"""The action of a run that took anything, in the audit, with the target ``ledger``; ``after`` says what it did."""
+"""Audit action for a purge that deleted something. The target is ``ledger``, and ``after`` has the counts."""
 
 _SPAN: Final = 2000
 _SETTLED: Final = DAY
-"""A span is remembered once nothing can turn up in it: no producer's transaction stays open for longer."""
+"""Minimum age of a span before its summary is stored. No producer's transaction is assumed to stay open this long."""
 _PARTS: Final = (
     "purge_attempt",
     "purge_generation",
@@ -44,7 +43,7 @@ _PARTS: Final = (
     "purge_state",
     "purge_delivery",
 )
-"""The statements that take a delivery, the row that the others belong to last."""
+"""The statements that delete a delivery, child rows first."""
 _END: Final = 2**63 - 1
 _NEVER: Final = -1
 
@@ -60,11 +59,14 @@ def purge(
     between: Callable[[float], bool] | None = None,
     reason: str | None = None,
 ) -> Purged:
-    """Take what is past its time: ``limit`` deliveries at most, and as many tombstones. Blocks; safe beside everything.
+    """Delete up to ``limit`` expired deliveries and up to ``limit`` expired tombstones.
 
-    ``chunk`` deliveries (:data:`CHUNK`) go in one transaction. ``between`` is called after each with the seconds that
-    it took, and ends the run by returning False. A run that takes anything leaves one row in the audit, in the name of
-    ``actor``. With ``dry_run`` nothing is written. Of two runs at once each takes a part. Raises :class:`InvalidInput`.
+    Blocks, and is safe on a live ledger. Concurrent runs share the work. Each transaction deletes up to ``chunk``
+    deliveries (default :data:`CHUNK`). ``between`` is called after each transaction with its duration in seconds, and
+    can return False to stop the run. A run that deletes anything adds one audit entry for ``actor``. With ``dry_run``,
+    nothing is written.
+
+    Raises :class:`InvalidInput` if ``chunk`` or ``limit`` is less than 1.
     """
     chunk = CHUNK if chunk is None else chunk
     if chunk < 1 or (limit is not None and limit < 1):
@@ -78,7 +80,7 @@ def purge(
                 break
             began = time.monotonic()
     except Exception:
-        with contextlib.suppress(RedriveError):  # the first error is the one to tell
+        with contextlib.suppress(RedriveError):  # do not mask the original error
             _record(run, actor, reason, time.monotonic() - first)
         raise
     _record(run, actor, reason, time.monotonic() - first)
@@ -86,7 +88,7 @@ def purge(
 
 
 def _record(run: _Run, actor: str, reason: str | None, took_s: float) -> None:
-    """Put a run on record if it took anything: what, by which rules, what open dead letters kept, and its duration."""
+    """Audit a run that deleted something: its counts, rules, duration and deliveries kept for open dead letters."""
     done, cut = run.purged(), run.cuts[Disposition.DEAD]
     if not done.anything or done.dry_run:
         return
@@ -100,7 +102,7 @@ def _record(run: _Run, actor: str, reason: str | None, took_s: float) -> None:
 
 
 class _Run:
-    """One run. Its steps are transactions: after each the ledger is whole, and another run may go on from there."""
+    """One purge run. Each step is a transaction that leaves the ledger consistent, so another run can continue."""
 
     def __init__(self, ledger: Ledger, rules: RetentionRules, chunk: int, limit: int, dry_run: bool) -> None:
         self.ledger = ledger
@@ -114,7 +116,7 @@ class _Run:
         self.now, self.event_after, self.frontier = ledger.read_sync(self._begin)
         self.cuts = {d: self._cut(rules.of(d)) for d in ENDED}
         self.youngest = self._cut(rules.shortest)
-        """Nothing that was accepted later can be due."""
+        """Latest enqueue time that an expired delivery can have."""
 
     def _begin(self, tx: Tx) -> tuple[int, int, int]:
         _, event_after, _, _, frontier, _ = tx.rows(sql("retention_state"))[0]
@@ -175,13 +177,15 @@ class _Run:
             recording = recording and len(due) == _SPAN and max(row[2] for row in due) <= self.now - _SETTLED
             if recording:
                 row = span.summary(after)
-                # Another run may be here too, and its spans end elsewhere: then the chain is its own to go on with.
+                # If a concurrent run has stored a span with different bounds, let it store the following spans too.
                 recording = self._write(lambda tx, now: tx.run(sql("retention_span_insert"), row)) > 0  # noqa: B023
                 yield
 
     def _goes_on(self, accepted: list[int], cut: int) -> bool:
-        """Whether something may be due behind these, which were read in order: they are as many as are read at once,
-        and not all too young. What a clock that was ahead has dated lies in the future, and says nothing of the next.
+        """Return whether to scan another page, given the enqueue times in this page.
+
+        The scan stops at a partial page or a page of only recent rows. A future timestamp comes from a clock that was
+        ahead and says nothing about later rows.
         """
         return len(accepted) == _SPAN and any(at <= cut or at > self.now for at in accepted)
 
@@ -196,7 +200,7 @@ class _Run:
         return self.ledger.transact_sync(operation, "purge")
 
     def take(self, ripe: list[tuple[int, Disposition]]) -> set[int]:
-        """Delete deliveries, in one transaction; returns those that were there to be taken."""
+        """Delete deliveries in one transaction and return the seqs actually deleted."""
         looked = dict(ripe)
         found: list[Row] = []
         emptied = 0
@@ -221,13 +225,13 @@ class _Run:
     # Events and tombstones.
 
     def _lone_events(self) -> Iterator[None]:
-        """Events that have a payload and no delivery. Those before the first that is not due are never read again."""
+        """Delete the payloads of expired events without deliveries. Later runs start at the first unexpired event."""
         looked = passed = self.event_after
         cut = min(self.cuts[Disposition.DELIVERED], self.now - _SETTLED)
         while True:
             rows = self.ledger.read_sync(lambda tx, after=looked: tx.rows(sql("retention_events"), (after, _SPAN)))  # type: ignore[misc]
             before, whole = passed, [number for number, at, there in rows if there and at <= cut]
-            if looked == passed:  # a later number may be older: what is not due stays behind, and is read again
+            if looked == passed:  # numbers are not in time order, so keep the cursor before the first unexpired event
                 passed = max((row[0] for row in takewhile(lambda row: row[1] <= cut, rows)), default=passed)
             if whole or passed > before:
                 alone = self._empty(whole, before, passed)
@@ -239,7 +243,7 @@ class _Run:
             looked = rows[-1][0]
 
     def _empty(self, events: list[int], before: int, passed: int) -> bool:
-        """Take the payloads of those without a delivery; False where another run has gone on from ``before``."""
+        """Delete the payloads of events without deliveries. Return False if another run has moved the cursor."""
         emptied = 0
 
         def operation(tx: Tx, now: int) -> int:
@@ -278,7 +282,7 @@ class _Run:
                     break
 
     def _due_times(self) -> Iterator[None]:
-        """What became of schedules' due times is known for as long as a tombstone."""
+        """Delete schedule run history that is older than the tombstone retention period."""
         cut = self._cut(self.rules.identity)
         known = [] if self.dry_run else self.ledger.read_sync(lambda tx: schedules.every(tx, self.now))
         for one in known:
@@ -299,7 +303,7 @@ class _Run:
 
 
 class _Span:
-    """A look at deliveries: what of them is due, and what stays."""
+    """A scanned range of deliveries, split into those to delete and those to keep."""
 
     def __init__(self, run: _Run, after: int, rows: Iterable[Row]) -> None:
         self._run = run
@@ -323,7 +327,7 @@ class _Span:
         self._oldest[end] = min(ended_at, self._oldest.get(end, ended_at))
 
     def take(self) -> Iterator[None]:
-        """Take what is due, as far as the limit goes; a step for each transaction."""
+        """Delete expired deliveries up to the run's limit, yielding after each transaction."""
         run, ripe = self._run, self._ripe
         if run.dry_run:
             for _, end, _ in ripe[: run.left]:
@@ -336,19 +340,19 @@ class _Span:
             taken = run.take([(seq, end) for seq, end, _ in part])
             for seq, end, ended_at in part:
                 if seq not in taken:
-                    self._keep(end, ended_at)  # somebody is at it: the next run sees
+                    self._keep(end, ended_at)  # locked or changed, so leave it for the next run
             yield
         for _, end, ended_at in ripe:
             self._keep(end, ended_at)
             run.more = True
 
     def summary(self, last: int) -> tuple[int | None, ...]:
-        """The row that is kept of it."""
+        """Return the summary row to store for this span."""
         return (self._after, last, self._run.now, self._unfinished, *(self._oldest.get(end) for end in ENDED))
 
 
 def _delete(tx: Tx, now: int, found: list[Row]) -> int:
-    """Everything of these deliveries but their identities; the number of events that lost their payload."""
+    """Replace deliveries with tombstones and return the number of event payloads deleted."""
     seqs = int_array(tx, (row[0] for row in found))
     events = {row[2] for row in found if row[2] is not None}
     shared = int_array(tx, sorted(events))
