@@ -125,3 +125,14 @@ def test_every_page_renders_at_every_stage_of_an_incident(here: Night) -> None:
     assert health() == [Does.WORKS]
     created("/redrives", here.app.plans.create(Selection(), reason="the rest, awaiting approval").id)
     assert health() == [Does.WORKS]
+
+
+def test_a_large_pending_plan_does_not_hide_a_recovery(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("redrive.insight.overview._HISTORY", 50)
+    here.destination("bank")
+    oldest = here.publish(51)[0]
+    here.work(INVALID)
+    here.app.releases.start(here.app.plans.create(Selection(deliveries=(oldest,)), reason="fixed").id)
+    here.release()
+    here.app.plans.create(Selection(), reason="the rest")
+    assert [one.does for one in Overview(here.app.ledger).destinations()] == [Does.WORKS]

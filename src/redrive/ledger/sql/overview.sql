@@ -29,7 +29,15 @@ FROM (
   WHERE (destination, seq) >= ($1::text, -1) AND (destination, seq) <= ($1::text, 9223372036854775807)
   ORDER BY destination DESC, seq DESC LIMIT $2::bigint)
   UNION
-  SELECT seq FROM (SELECT seq FROM {schema}.redrive_item ORDER BY redrive DESC, dead_letter DESC LIMIT $2::bigint) AS i
+  SELECT seq FROM (
+    SELECT item.seq
+    FROM (SELECT redrive, reached FROM {schema}.redrive ORDER BY redrive DESC LIMIT $2::bigint) AS r
+    CROSS JOIN LATERAL (
+      SELECT seq FROM {schema}.redrive_item WHERE redrive = r.redrive AND dead_letter <= r.reached
+      ORDER BY dead_letter DESC LIMIT $2::bigint
+    ) AS item
+    ORDER BY r.redrive DESC LIMIT $2::bigint
+  ) AS i
   WHERE (SELECT destination FROM {schema}.delivery WHERE seq = i.seq) = $1::text
 ) AS d
 CROSS JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = d.seq OFFSET 0) AS a
@@ -42,7 +50,12 @@ FROM (
     SELECT seq FROM delivery INDEXED BY delivery_by_destination WHERE destination = ?1 ORDER BY seq DESC LIMIT ?2
   )
   UNION
-  SELECT seq FROM (SELECT seq FROM redrive_item ORDER BY redrive DESC, dead_letter DESC LIMIT ?2) i
+  SELECT seq FROM (
+    SELECT item.seq FROM redrive r
+    CROSS JOIN redrive_item item ON item.redrive = r.redrive AND item.dead_letter <= r.reached
+    WHERE r.redrive > (SELECT max(redrive) FROM redrive) - ?2
+    ORDER BY r.redrive DESC, item.dead_letter DESC LIMIT ?2
+  ) i
   WHERE (SELECT destination FROM delivery WHERE seq = i.seq) = ?1
 ) d
 CROSS JOIN attempt a ON a.seq = d.seq
