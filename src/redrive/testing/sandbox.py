@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
+from redrive.domain.delivery import Disposition
 from redrive.domain.identity import key_text
 from redrive.ledger import opening
 from redrive.ledger.queries import timeline
@@ -127,6 +128,8 @@ class Sandbox:
         with _Raised() as raised:
             for _ in range(MOST):
                 rest = await self.app.work(burst=True)
+                if stuck := await asyncio.to_thread(self._stuck_handlers):
+                    raise AssertionError(f"handlers are still running after their timeout: {', '.join(stuck)}")
                 if rest is None or rest.next_due_at is None:
                     break
                 self.clock.reach(rest.next_due_at)
@@ -140,6 +143,13 @@ class Sandbox:
                 for letter in died
             )
             raise WorkDied(f"{len(died)} dead, with may_die=False:\n{listed}") from raised.last
+
+    def _stuck_handlers(self) -> list[str]:
+        """Name the handlers with a timeout whose attempts outlived the worker."""
+        leased = DeliveryFilter(dispositions=[Disposition.LEASED])
+        views = self.app.ledger.read_sync(lambda tx: search_deliveries(tx, leased, None, MOST)).items
+        timed = {name for name, job in self.app.job_handlers.items() if job.timeout_s is not None}
+        return sorted(timed & {view.handler for view in views})
 
     # Looking.
 

@@ -21,7 +21,7 @@ class Burst:
 
     def __init__(self, ledger: WorkLedger, routes: Sequence[tuple[str, int]], linger_s: float | None) -> None:
         self._ledger = ledger
-        self._routes = routes
+        self.routes = routes
         self._linger_s = linger_s
         self._busy_at = time.monotonic()
         self._awaits_reaper = False
@@ -66,10 +66,10 @@ class Burst:
             return False
         if shut is not None:
             # What is due is behind a gate: that is a time to come back, and none to wait for.
-            later = await self._ledger.next_due(self._routes, self._ledger.estimate())
+            later = await self._ledger.next_due(self.routes, self._ledger.estimate())
             self.next_due_at = min((at for at in (later, shut.look_at) if at is not None), default=None)
             self.spent = self.next_due_at is None or self.next_due_at > self._ledger.estimate() + _SOON_US
             return self.spent
-        self.next_due_at = await self._ledger.next_due(self._routes)
+        self.next_due_at = await self._ledger.next_due(self.routes)
         self.spent = self.next_due_at is None or self.next_due_at > self._ledger.estimate()
         return self.spent

@@ -237,7 +237,7 @@ class Worker:
                     self._ask_ahead(len(leases))
                 self._begin(leases)
                 if not (is_more_due or asked.spare):
-                    if not leases and await self._is_over(until_idle):
+                    if not leases and await self._is_over(claimed, until_idle):
                         return
                     await self._mechanism.wait(self._claimable(), SOON_S if until_idle else self._patience())
             except Exception as exc:
@@ -294,9 +294,9 @@ class Worker:
             for lease in leases:
                 self._slots.start(lease)
 
-    async def _is_over(self, until_idle: bool) -> bool:
+    async def _is_over(self, claimed: Claimed, until_idle: bool) -> bool:
         """Whether this worker comes to its end by itself, now that a claim has brought nothing."""
-        return (until_idle and await self._is_idle()) or await self._is_spent()
+        return (until_idle and await self._is_idle(claimed)) or await self._is_spent(claimed)
 
     def _close(self, closing: Closing) -> None:
         self._closer.add(closing)
@@ -320,8 +320,9 @@ class Worker:
         closer, slots = self._closer, self._settings.slots
         free = self._slots.free - taken
         if self._solo_turns.is_on:
-            # What has lost its lease may run on for ever.
-            busy = taken + sum(not entry.lost for entry in self._slots.running.values())
+            # An attempt that is stuck or has lost its lease may run for ever.
+            stuck = self._slots.stuck.entries
+            busy = taken + sum(not (entry.lost or entry in stuck) for entry in self._slots.running.values())
             if self._solo_turns.goes_on(busy):
                 return int(busy == 0 and free > 0 and not closer.backlog)
         if self._is_solo_child and closer.backlog:
@@ -357,16 +358,28 @@ class Worker:
             self._slots.forget()
             raise
 
-    async def _is_idle(self) -> bool:
-        if self._slots.running or self._closer.backlog:
-            return False
-        return not await self._ledger.outstanding(self._routes) and not await self._finds_more()
+    def _is_busy(self) -> bool:
+        """Return whether an attempt is worth waiting for. A stuck attempt gets the drain time to return."""
+        return not self._slots.all_stuck_since(lease_clock() - self._settings.drain_s) or self._closer.backlog > 0
 
-    async def _is_spent(self) -> bool:
-        if self._slots.busy or self._closer.backlog:
+    async def _is_idle(self, claimed: Claimed) -> bool:
+        if self._is_busy():
+            return False
+        stuck = self._slots.stuck.counts()
+        # A stuck handler's pending deliveries count only if they can start before it returns.
+        if stuck and not claimed.full and await self._ledger.next_due(self._claimable()) is not None:
+            return False
+        routes = [route for route in self._routes if route[0] not in stuck]
+        return not await self._ledger.outstanding(routes) and not await self._finds_more()
+
+    async def _is_spent(self, claimed: Claimed) -> bool:
+        if self._is_busy():
             self.burst.busy()
             return False
-        if not await self.burst.ends(self._shut, solo=self._is_solo_child):
+        self.burst.routes = self._claimable()
+        # Waiting does not free a concurrency limit that a stuck attempt fills.
+        shut = claimed._replace(look_at=None) if claimed.full and self._slots.stuck.entries else self._shut
+        if not await self.burst.ends(shut, solo=self._is_solo_child):
             return False
         if await self._finds_more():
             self.burst.go_on()
@@ -416,7 +429,7 @@ class Worker:
                         self._slots.give_back(await self._ledger.leftover(self._worker))
             elif asked.claim.done() and asked.claim.exception() is None:
                 self._slots.give_back(asked.claim.result().leases)
-        while self._slots.running and loop.time() < end:
+        while not self._slots.all_stuck_since(lease_clock() - self._settings.drain_s) and loop.time() < end:
             self._slots.freed.clear()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(end):

@@ -100,6 +100,10 @@ class Slots:
         """Whether anything runs."""
         return bool(self.running)
 
+    def all_stuck_since(self, since: float) -> bool:
+        """Return whether every running attempt was already stuck at ``since``. True if none is running."""
+        return sum(found <= since for found in self.stuck.entries.values()) == len(self.running)
+
     def held(self) -> list[Running]:
         """All that is to be extended. Safe to call from any thread."""
         return [*self._granted.copy().values(), *self.running.copy().values()]  # the way that an entry goes
@@ -160,7 +164,7 @@ class Slots:
             # By whoever cancels every task of a loop, before the first step.
             self._finish(entry, INTERRUPTED, 0)
         self.running.pop((entry.seq, entry.fence), None)
-        self.stuck.entries.discard(entry)
+        self.stuck.entries.pop(entry, None)
         self.freed.set()
         if not self.running:
             self._emptied()
@@ -198,7 +202,7 @@ class Slots:
             self._finish(entry, outcome, int((time.monotonic() - begun) * 1e6))
         # After its outcome was taken: the heartbeat looks for a lease here first, and then among the outcomes.
         self.running.pop((lease.seq, lease.fence), None)
-        self.stuck.entries.discard(entry)
+        self.stuck.entries.pop(entry, None)
 
     async def _outcome(self, entry: Running) -> Outcome | None:
         lease = entry.lease

@@ -31,7 +31,8 @@ class StuckAttempts:
         self._limit = limit
         self._first_seen: dict[Running, float] = {}
         self._reported = False
-        self.entries: set[Running] = set()
+        self.entries: dict[Running, float] = {}
+        """The stuck attempts, and when each was found."""
 
     def scan(self, running: Iterable[Running], now: float) -> None:
         """Find and log newly stuck attempts. A periodic scan saves every attempt the cost of a timer."""
@@ -43,7 +44,7 @@ class StuckAttempts:
             calls = 2 if entry.on_unknown is OnUnknown.CONFIRM else 1
             if entry in self.entries or (entry.occupied is None and now - since <= calls * timeout_s):
                 continue
-            self.entries.add(entry)
+            self.entries[entry] = now
             _log.warning(
                 "%s: handler %s is stuck past its %g s timeout; no retry starts until it returns or the worker stops",
                 to_text("dlv", entry.lease.delivery_id),
