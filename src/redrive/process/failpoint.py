@@ -1,8 +1,7 @@
-"""Numbered places where a test can make this process die.
+"""Named points at which tests can crash the process.
 
-``REDRIVE_FAILPOINT=name:n`` kills the process (SIGKILL: no handler, no flush) when ``name`` is passed for the
-n-th time; ``name:n:exit`` uses ``os._exit`` and ``name:n:stop`` stops it with SIGSTOP. Without the variable a
-failpoint is one call of an empty function. The names, in the order a delivery meets them, are :data:`NAMES`.
+``REDRIVE_FAILPOINT=name:n`` sends SIGKILL the nth time the process reaches ``name``. ``name:n:exit`` calls ``os._exit``
+instead, and ``name:n:stop`` sends SIGSTOP. If the variable is unset, a failpoint costs one empty function call.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ NAMES: Final = (
     "reap.before_commit",
     "reap.after_commit",
 )
-"""Every failpoint there is."""
+"""All failpoints, in the order in which a delivery reaches them."""
 
 
 def _disarmed(name: str) -> None:
@@ -61,4 +60,4 @@ _SPEC = os.environ.get("REDRIVE_FAILPOINT")
 ARMED = bool(_SPEC)
 """Whether any failpoint is armed in this process."""
 hit: Callable[[str], None] = _arm(_SPEC) if _SPEC else _disarmed
-"""Pass the failpoint ``name``."""
+"""Mark that execution has reached the named failpoint."""

@@ -1,12 +1,12 @@
-"""Forking in the middle of things: a child has one thread, and none of the locks and connections of the others.
+"""Fork safety. A forked child has only one thread and cannot use the other threads' locks or connections.
 
-So a process forks only while no thread is inside :data:`GATE`, and whoever has threads, connections or locks of its own
-says with :func:`in_child` what to do about them in a child.
+A fork waits until no other thread is inside :data:`GATE`. Objects that own threads, connections or locks register a
+reset method with :func:`in_child`.
 """
 
 from __future__ import annotations
 
-import concurrent.futures.thread  # noqa: F401 - its own hooks must be there before any fork begins
+import concurrent.futures.thread  # noqa: F401 - registers its fork hooks before the first fork
 import contextlib
 import os
 import select
@@ -20,10 +20,10 @@ from redrive.errors import LedgerError
 
 T = TypeVar("T")
 PATIENCE_S: Final = 10.0
-"""Seconds that a fork waits for other threads to leave the gate."""
+"""Seconds that a fork waits for other threads to leave :data:`GATE`."""
 _LOOK_S: Final = 1.0
 _BEGINNING_MS: Final = 1000
-"""Milliseconds that a parent waits for its child to begin."""
+"""Milliseconds that the parent waits for the child's fork hooks to finish."""
 _left: list[object] = []
 _process = os.getpid()
 
@@ -33,7 +33,7 @@ class _Socket(Protocol):
 
 
 class _Methods:
-    """Methods to call, one of an object, for as long as it lives."""
+    """A registry of one callback per object that does not keep the objects alive."""
 
     def __init__(self) -> None:
         self._known: WeakKeyDictionary[object, Callable[[Any], None]] = WeakKeyDictionary()
@@ -47,20 +47,20 @@ class _Methods:
 
 
 class Gate:
-    """What must not be cut in two by a fork happens inside: ``with GATE``. A thread that is inside may enter again."""
+    """A reentrant shared lock that delays forks. Use ``with GATE`` around code that a fork must not interrupt."""
 
     def __init__(self) -> None:
-        self._changed = threading.Condition()  # on an RLock: a signal's handler may fork in the middle of anything
+        self._changed = threading.Condition()  # reentrant, because a signal handler may fork at any point
         self._inside: dict[int, int] = {}
-        """How deep each thread is inside."""
+        """Nesting depth by thread ID."""
         self._forking: int | None = None
-        """The thread that is about to fork: nobody else may enter."""
+        """The thread that is about to fork. Other threads cannot enter until it has forked."""
         self._cut = False
-        """A thread was inside at a fork that had waited long enough, and this is the child."""
+        """Whether this process was forked after the wait timed out, with another thread still inside."""
         self._beginnings: list[tuple[int, int]] = []
-        """Pipes whose ends a child closes when it has begun."""
+        """Pipes that the child closes to signal that its fork hooks have finished."""
         self.before_forks = _Methods()
-        """Called when nobody is inside."""
+        """Callbacks run before a fork, once all other threads have left."""
 
     def __enter__(self) -> None:
         me = threading.get_ident()
@@ -84,19 +84,19 @@ class Gate:
                 self._changed.notify_all()
 
     def close(self) -> None:
-        """Before a fork: wait until this thread is alone."""
+        """Block new entries before a fork and wait for other threads to leave."""
         me = threading.get_ident()
         with self._changed:
-            self._changed.wait_for(lambda: self._forking in (None, me))  # me: a signal's handler forks during a fork
+            self._changed.wait_for(lambda: self._forking in (None, me))  # a signal handler may fork during a fork
             self._forking = me
             alone = self._changed.wait_for(lambda: not self._inside.keys() - {me}, PATIENCE_S)
         if alone:
             self.before_forks.call()
-        with contextlib.suppress(OSError):  # too many open files: it goes without
+        with contextlib.suppress(OSError):  # out of file descriptors: do not wait for the child
             self._beginnings.append(os.pipe())
 
     def open(self) -> None:
-        """After it, in the parent."""
+        """Allow entries again in the parent after a fork."""
         try:
             self._wait_for_child()
         finally:
@@ -105,8 +105,9 @@ class Gate:
                 self._changed.notify_all()
 
     def _wait_for_child(self) -> None:
-        """Until it has begun nobody has the locks of connections to SQLite that came along in the fork, and the file's
-        log would go with the parent's last connection.
+        """Wait until the child has acquired the locks for its inherited SQLite connections.
+
+        Until then, closing the parent's last connection would delete the write-ahead log.
         """
         if self._beginnings:
             begun, mine = self._beginnings.pop()
@@ -119,7 +120,7 @@ class Gate:
                 os.close(begun)
 
     def begin_anew(self) -> None:
-        """After it, in the child."""
+        """Reset the lock in the child after a fork."""
         me = threading.get_ident()
         self._changed = threading.Condition()
         self._forking = None
@@ -127,7 +128,7 @@ class Gate:
         self._inside = {me: self._inside[me]} if me in self._inside else {}
 
     def begun(self) -> None:
-        """In the child, when it has what it needs."""
+        """Signal to the parent that the child's fork hooks have finished."""
         while self._beginnings:
             for end in self._beginnings.pop():
                 os.close(end)
@@ -138,7 +139,7 @@ _in_child: Final = _Methods()
 
 
 def in_child(owner: T, begin_anew: Callable[[T], None]) -> None:
-    """Call ``begin_anew(owner)`` in each forked child, before anything else, for as long as the owner lives."""
+    """Register ``begin_anew(owner)`` to run at the start of each forked child, for as long as ``owner`` exists."""
     _in_child.add(owner, begin_anew)
 
 
@@ -154,23 +155,23 @@ def detach(sock: _Socket) -> None:
 
 
 def check() -> None:
-    """Make up for a fork that Python was not told of: some application servers fork by themselves."""
+    """Run the child hooks if the process was forked without Python's knowledge, as some application servers do."""
     if os.getpid() != _process:
         _forked()
 
 
 def forked() -> bool:
-    """Whether this process is a forked child."""
+    """Return whether this process is a forked child."""
     return _process != _first
 
 
 def leave(*objects: Any) -> None:
-    """Keep what the parent still uses from being closed in the child, by the garbage collector for example."""
+    """Keep inherited objects alive, so that the child's garbage collector does not close the parent's resources."""
     _left.extend(one for one in objects if one is not None)
 
 
 def result_of(future: Future[T]) -> T:
-    """Wait for what another thread does. Raises in a child that a signal's handler forked during the wait."""
+    """Wait for a future's result. Raise in a child that a signal handler forked during the wait."""
     process = os.getpid()
     while True:
         try:

@@ -1,4 +1,4 @@
-"""Threads that keep no process from ending: each is a daemon, which an executor's are not."""
+"""Daemon threads and executors. Unlike ``ThreadPoolExecutor`` threads, they do not block process exit."""
 
 from __future__ import annotations
 
@@ -20,8 +20,10 @@ _Item = tuple["Future[Any]", Callable[[], Any]]
 
 
 def start_thread(function: Callable[[], object], name: str) -> threading.Thread:
-    """Call ``function`` in a new thread, and return that thread. It runs already: whoever keeps one that could not be
-    started waits for it for ever. Raises :class:`RuntimeError` where none can be, as at a container's limit.
+    """Start ``function`` in a daemon thread and return the running thread.
+
+    Raise :class:`RuntimeError` if no thread can be started, for example at a container's PID limit. Callers therefore
+    never store, and wait forever for, a thread that failed to start.
     """
     thread = threading.Thread(target=function, name=name, daemon=True)
     thread.start()
@@ -29,9 +31,9 @@ def start_thread(function: Callable[[], object], name: str) -> threading.Thread:
 
 
 class DaemonExecutor(ThreadPoolExecutor):
-    """At most ``limit`` threads, started when they are needed and kept.
+    """A pool of up to ``limit`` daemon threads, started on demand and reused.
 
-    It is a ``ThreadPoolExecutor`` in name only: ``asyncio`` takes no other as a loop's default.
+    It subclasses ``ThreadPoolExecutor`` only because ``asyncio`` requires that of a default executor.
     """
 
     def __init__(self, limit: int, name: str) -> None:
@@ -46,9 +48,9 @@ class DaemonExecutor(ThreadPoolExecutor):
         self._over = False
 
     def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
-        """Call ``function`` in a thread, when one is free. Until then the future can be cancelled.
+        """Schedule ``function`` on the next free thread. The future can be cancelled until the call starts.
 
-        Raises :class:`RuntimeError` after :meth:`shutdown`, and where there is no thread and none can be started.
+        Raise :class:`RuntimeError` after :meth:`shutdown`, or if the pool is empty and no thread can be started.
         """
         future: Future[T] = Future()
         with self._lock:
@@ -62,16 +64,16 @@ class DaemonExecutor(ThreadPoolExecutor):
                 except RuntimeError:
                     if not self._started:
                         raise
-                    # The next thread that is free takes the call, as if there could be no more of them.
-            # After the thread: a call that raises must not be made all the same.
+                    # An existing thread will run the call, as if the pool were full.
+            # Queue last, so that the call never runs if submit() raises.
             self._queue.put((future, partial(function, *args, **kwargs)))
         return future
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        """Take nothing more; threads end when what they run has returned."""
+        """Stop accepting calls. Threads exit when their work is finished."""
         with self._lock:
             self._over = True
-            # A thread may take the last item at any moment: ask for one, not whether there is one.
+            # Checking empty() first would race with a thread that takes the last item.
             with contextlib.suppress(queue.Empty):
                 while cancel_futures:
                     item = self._queue.get_nowait()
@@ -117,17 +119,17 @@ class DaemonExecutor(ThreadPoolExecutor):
 
 
 class LoopThreads(DaemonExecutor):
-    """An event loop's own threads: those of ``asyncio.to_thread`` and ``run_in_executor(None, ...)``.
+    """The event loop's default executor, used by ``asyncio.to_thread`` and ``run_in_executor(None, ...)``.
 
-    Python waits for them without end as the loop is closed, and again as the process ends. These get ``patience_s``.
+    The standard executor waits indefinitely at loop shutdown and process exit. This one waits ``patience_s`` seconds.
     """
 
     def __init__(self) -> None:
-        super().__init__(min(32, (os.cpu_count() or 1) + 4), "redrive-asyncio")  # as many as Python would have
+        super().__init__(min(32, (os.cpu_count() or 1) + 4), "redrive-asyncio")  # Python's default pool size
         self.patience_s = 0.0
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        """As Python's, but for how long it waits; what has not begun by then never does."""
+        """Wait up to ``patience_s`` seconds for the threads, then cancel calls that have not started."""
         super().shutdown(wait=False, cancel_futures=cancel_futures)
         if wait:
             end = time.monotonic() + self.patience_s
@@ -137,7 +139,7 @@ class LoopThreads(DaemonExecutor):
 
 
 async def to_daemon_thread(function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> T:
-    """As ``asyncio.to_thread``, in a new thread: handlers may keep all of the shared ones for good."""
+    """Run ``function`` in a new daemon thread, because stuck handlers may occupy the whole default executor."""
     executor = DaemonExecutor(1, f"redrive-{getattr(function, '__name__', 'call')}")
     try:
         context = contextvars.copy_context()
@@ -148,7 +150,7 @@ async def to_daemon_thread(function: Callable[P, T], /, *args: P.args, **kwargs:
 
 
 def call_within(seconds: float | None, function: Callable[[], object]) -> None:
-    """Call a function that blocks, and wait for it so long at most; None: however long it takes."""
+    """Call a blocking function and wait up to ``seconds`` for it, or indefinitely if ``seconds`` is None."""
     if seconds is None:
         function()
         return

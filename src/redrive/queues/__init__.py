@@ -1,1 +1,1 @@
-"""Mechanisms: what decides who is handed due work, and when. This release has the database itself."""
+"""Queue backends, which dispatch due deliveries to workers. The ledger database is the only backend."""

@@ -1,8 +1,7 @@
-"""The database as the mechanism: receiving and reserving are one statement, and nothing else carries work.
+"""The database queue backend: workers claim deliveries directly from the ledger, without a broker.
 
-Waiting is a local hint (a commit in this process), a change stamp (a commit in another process on this file),
-the moment the next delivery falls due, or a time limit, whichever comes first. Every one of them is only a
-reason to look again.
+An idle worker wakes on a commit in this process, a change by another process, the next due time or a timeout. A wake-up
+does not guarantee that work is available.
 """
 
 from __future__ import annotations
@@ -16,16 +15,16 @@ from redrive.domain.ports import Claimed, Granted, Wants, WorkLedger, unheard
 _FIRST_LOOK_S: Final = 0.002
 _LAST_LOOK_S: Final = 0.025
 _FLOOR_S: Final = 0.025
-"""Seconds until work that was due and could not be had is asked for again: asking is a durable write."""
+"""Seconds before claiming again when due deliveries could not be claimed. Each claim is a write transaction."""
 _SOLO_S: Final = 0.25
 _CLOSED_S: Final = 1.0
-"""Seconds until work behind a gate is asked for again, unless the gate opens before: somebody may have opened it."""
+"""Maximum seconds between claims for blocked deliveries, in case an operator lifts the limit early."""
 _SPREAD_S: Final = 0.25
-"""Seconds, at most, over which a fleet's workers come back to a gate that all have long known to open then."""
+"""Maximum jitter in seconds after a long block ends, so that workers do not all claim at once."""
 
 
 class DatabaseMechanism:
-    """Hands due work from the ledger straight to a worker. Implements ``domain.ports.Mechanism``.
+    """A queue backend that claims directly from the ledger. Implements ``domain.ports.Mechanism``.
 
     ``random`` returns a float in [0, 1).
     """
@@ -37,16 +36,16 @@ class DatabaseMechanism:
         self._look = asyncio.Event()
         self._stamp = ledger.stamp()
         self._nothing_until: int | None = None
-        """Ledger time at which there was nothing to have; None: there was."""
+        """Ledger time of the last claim if it was empty or had to skip deliveries, otherwise None."""
         self._last = Claimed([], [])
         self._solo = False
         self._fed_at = ledger.estimate()
-        """Ledger time of the last claim that brought something."""
+        """Ledger time of the last claim that returned leases."""
         self._late_s = 0.0
-        """How long after a gate opens this worker looks: nothing, where it has not waited long."""
+        """Jitter in seconds added to the end of a block. Zero for short waits."""
 
     def hint(self) -> None:
-        """There may be work: look now. Call it in the event loop's thread."""
+        """Wake :meth:`wait` because work may be available. Call this in the event loop's thread."""
         self._hint.set()
         self._look.set()
 
@@ -61,7 +60,7 @@ class DatabaseMechanism:
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = unheard,
     ) -> Claimed:
-        """As many leases as are wanted at most, charged and durable."""
+        """Claim up to ``wants`` deliveries. Their leases and attempt counts are committed before this returns."""
         self._hint.clear()
         self._solo = solo
         asked = self._ledger.estimate()
@@ -78,9 +77,9 @@ class DatabaseMechanism:
     async def wait(self, routes: Sequence[tuple[str, int]], timeout_s: float) -> None:
         """Return when there may be work for ``routes``, or after ``timeout_s``.
 
-        A commit elsewhere (our own closes and heartbeats among them) is a reason to look, by reading alone: an idle
-        worker writes its heartbeats, and an empty claim at each ``timeout_s``. What was due already when nothing could
-        be had (it is past its age budget, and not yet reaped) is no reason for the first 25 ms.
+        Other commits, including this worker's outcomes and heartbeats, trigger a read-only check. An idle worker
+        therefore writes only heartbeats and one empty claim per ``timeout_s``. Deliveries that were due but could not
+        be claimed (expired but not yet reaped) are ignored for the first 25 ms.
         """
         loop = asyncio.get_running_loop()
         floor = loop.time() + _FLOOR_S
@@ -102,13 +101,13 @@ class DatabaseMechanism:
             look = min(look * 1.5, _LAST_LOOK_S)
 
     async def _due(self, routes: Sequence[tuple[str, int]], floor: float) -> float:
-        """When, by the loop's clock, to look again: something falls due, a gate opens; infinite when neither."""
+        """Return the event loop time at which a delivery is next due or unblocked, or infinity if there is none."""
         last, seen = self._last, self._nothing_until
         if self._solo:
-            # Whatever else is due is not for this worker.
+            # An isolated worker cannot claim ordinary deliveries, so their due times are irrelevant.
             return floor - _FLOOR_S + _SOLO_S
         if (last.closed or last.solo) and seen is not None:
-            # What was due by then is behind a gate; what has come since may not be.
+            # Deliveries due at the last claim are blocked, but newer ones may not be.
             due = await self._ledger.next_due(routes, seen)
             moments = [floor - _FLOOR_S + _CLOSED_S]
             if due is not None:
@@ -123,5 +122,5 @@ class DatabaseMechanism:
         return max(self._at(due), floor) if stuck else self._at(due)
 
     def _at(self, moment: int) -> float:
-        """Ledger time by the loop's clock."""
+        """Convert ledger time to event loop time."""
         return asyncio.get_running_loop().time() + (moment - self._ledger.estimate()) / 1e6

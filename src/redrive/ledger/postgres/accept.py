@@ -1,4 +1,4 @@
-"""Orders as the parameters of one statement, and its rows as their results."""
+"""Encoding of enqueue and publish requests (orders) as SQL parameters, and decoding of their results."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from redrive.ledger.tx import Params, Tx
 
 R = TypeVar("R")
 AGAIN: Final = 1
-"""The call may be a repetition of one whose answer was lost: what it finds of its own making is ``created``."""
+"""Mode flag for a retry after a lost response. Rows inserted by the earlier try are reported as ``created``."""
 NOTIFY: Final = 2
 BRIEF: Final = 4
-"""Another transaction is waited for for 50 ms at most; then nothing is accepted, and the error says ``55P03``."""
+"""Mode flag to wait at most 50 ms for a lock. On timeout nothing is inserted and the SQLSTATE is ``55P03``."""
 PATIENT: Final = 8
-"""The same, for 1 s."""
+"""Mode flag to wait at most 1 s for a lock."""
 _route = lru_cache(maxsize=4096)(identity.route_of)
 _flow = lru_cache(maxsize=16384)(identity.flow_of)
 _share = lru_cache(maxsize=16384)(identity.share_of)
@@ -36,12 +36,12 @@ def _policy_row(policy: Policy) -> tuple[int, str]:
 
 
 def size(order: Order[Any]) -> int:
-    """How many items an order holds."""
+    """Return the number of deliveries or events in a request."""
     return len(order.items) if isinstance(order, Accept) else len(order.events)  # type: ignore[attr-defined]
 
 
 def keys_of(order: Order[Any]) -> Iterator[bytes]:
-    """What an order's items are: two orders that share one are not put into one statement."""
+    """Return a request's delivery or event IDs. Requests that share an ID must not share a statement."""
     if isinstance(order, Accept):
         return (item.delivery_id for item in order.items)
     assert isinstance(order, Publish)
@@ -49,38 +49,38 @@ def keys_of(order: Order[Any]) -> Iterator[bytes]:
 
 
 def policies_of(order: Order[Any]) -> dict[int, str]:
-    """The policies that an order's deliveries are granted, by version."""
+    """Return the retry policies of a request's deliveries, keyed by version."""
     return dict({_policy_row(item.policy) for item in order.items}) if isinstance(order, Accept) else {}
 
 
 def refused(results: Sequence[Enqueued | Published]) -> bool:
-    """Whether a call was over a ceiling, by its results."""
+    """Return whether a queue depth limit rejected the call."""
     return any(result.refusal is not None for result in results)
 
 
 def take_in(tx: Tx, environment: str, order: Order[R], mode: int = 0) -> R:
-    """Accept one order in an open transaction: one statement.
+    """Write one request in an open transaction, using one statement.
 
-    Its policies must be stored already: in a caller's transaction they would make others wait for its end, and its
-    snapshot may be too old to see that others have stored them.
+    Its policies must already be stored. Inserting them in the application's transaction would block other producers,
+    and that transaction's snapshot may be too old to see policies that they have stored.
     """
     return take_all(tx, environment, [order], mode, {})[0]
 
 
 def again(since: float) -> int:
-    """The mode of a call whose answer was lost, and that was first sent so many seconds ago."""
+    """Return the mode for retrying a call that was first sent ``since`` seconds ago and got no response."""
     return AGAIN | int(since * 1000) << 4
 
 
 def take_all(tx: Tx, environment: str, orders: Sequence[Order[R]], mode: int, policies: dict[int, str]) -> list[R]:
-    """Accept orders of one kind in one statement: each all or nothing, whatever becomes of the others."""
+    """Write requests of one kind in one statement. Each request is atomic and independent of the others."""
     if isinstance(orders[0], Accept):
         return _accept(tx, environment, orders, mode, policies)  # type: ignore[arg-type, return-value]
     return _publish(tx, environment, orders, mode)  # type: ignore[arg-type, return-value]
 
 
 def accept_each(tx: Tx, environment: str, items: Sequence[NewDelivery], path: str, producer: str) -> list[Enqueued]:
-    """Accept deliveries, each by itself: a conflict is one item's result, and keeps no other from being accepted."""
+    """Insert deliveries independently, so that a conflict affects only its own item."""
     policies = dict(_policy_row(item.policy) for item in items)
     params = _accept_params(environment, items, range(len(items)), path, producer, 0, policies)
     rows = tx.rows(sql("accept"), params) if items else []

@@ -1,4 +1,4 @@
-"""Writing groups of orders: each is answered once it is durable, through lost connections and lost answers."""
+"""Batched writes of enqueue and publish requests, with retries after lost connections and responses."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from redrive.ledger.postgres.tx import PostgresTx
 from redrive.ledger.statements import sql
 
 MOST_STOPS: Final = 8
-"""Times that one group is stopped by others' transactions before all that is left of it is put aside."""
+"""Lock timeouts allowed per batch before blocked parts are set aside instead of being split further."""
 
 
 class PendingOrder:
-    """An order that was handed in and not answered yet; ``deliver`` answers it, in ``loop`` if there is one."""
+    """A queued enqueue or publish request. ``deliver`` passes its result to the caller, in ``loop`` if set."""
 
     __slots__ = ("deliver", "error", "loop", "maybe_committed", "order", "rejected", "result", "since", "tries")
 
@@ -43,14 +43,14 @@ class PendingOrder:
         self.result: Any = None
         self.error: BaseException | None = None
         self.maybe_committed = False
-        """The answer to an earlier try was lost: what this one finds of its own is no repeat."""
+        """Whether an earlier try got no response. Rows that it inserted must not be reported as duplicates."""
         self.since = time.monotonic()
         self.tries = 0
-        """Turns that it had since it was put aside."""
+        """Number of tries since the request was set aside to wait for a lock."""
 
 
 class OrderWriter:
-    """Writes the orders of one process. ``stamped`` says which ledger it must be."""
+    """The writer of one process's enqueue and publish requests. ``stamped`` identifies the expected ledger."""
 
     def __init__(self, transactions: Transactions, notifier: Notifier, stamped: str) -> None:
         self._transactions = transactions
@@ -66,21 +66,21 @@ class OrderWriter:
         self._connections.close()
 
     def stored(self, policies: Iterable[int]) -> bool:
-        """Whether these policies are known to be on the ledger."""
+        """Return whether these policy versions are known to be stored."""
         return self._stored.issuperset(policies)
 
     def store_policies(self, policies: dict[int, str]) -> None:
-        """Put policies on the ledger in a transaction of our own: in a caller's, others would have to wait for it."""
+        """Store policies in a separate transaction, because the application's would block other producers."""
         missing = {version: spec for version, spec in policies.items() if version not in self._stored}
         if missing:
             self._transactions.write(lambda tx, now: tx.many(sql("policy_insert"), sorted(missing.items())), "policy")
             self._stored.update(missing)
 
     def write(self, group: list[PendingOrder], notify: bool) -> list[PendingOrder]:
-        """Accept a group's orders in one statement; sets each one's result or error.
+        """Write a batch in one statement and set each request's result or error.
 
-        Returns those that would have to wait for somebody's open transaction: they were not written, nor were others
-        kept waiting for them. Orders that the database cannot take keep no other out.
+        A failing batch is bisected so that one request cannot fail or block the others. Return the requests that were
+        not written because another transaction holds a lock they need.
         """
         blocked: list[PendingOrder] = []
         parts = [group]
@@ -110,9 +110,9 @@ class OrderWriter:
         return blocked
 
     def write_aside(self, pending: PendingOrder, notify: bool, brief: bool) -> bool:
-        """Accept one order, waiting up to a second for others' transactions, or only briefly; sets its result or error.
+        """Retry one blocked request and set its result or error. Return False if it is still blocked.
 
-        False: it is not written, since somebody's transaction went on.
+        The lock timeout is 1 s, or 50 ms if ``brief`` is set.
         """
         pending.error = None
         try:
@@ -151,7 +151,7 @@ class OrderWriter:
                 failures += 1
                 time.sleep(backoff(failures))
         with self._lock:
-            if missing:  # of a refused call there is nothing on the ledger, its policies included
+            if missing:  # a rejected call stores nothing, not even its policies
                 taken = [order for order, result in zip(orders, results, strict=True) if not accept.refused(result)]
                 self._stored.update(*map(accept.policies_of, taken))
             for pending in group:
@@ -166,7 +166,7 @@ class OrderWriter:
         return accept.take_all(tx, self._stamped, orders, mode, policies)
 
     def _count(self, counts: Counter[str]) -> None:
-        """Count refused calls. What cannot be counted now, for whatever reason, goes with the next write."""
+        """Increment the counters of rejected calls. On any error, keep the counts for the next write."""
         try:
             with self._connections.use() as conn:
                 self._transactions.statement(
@@ -190,5 +190,5 @@ def _blocked(exc: BaseException) -> bool:
 
 
 def _again(exc: BaseException) -> bool:
-    """Whether the server has undone it, for the sake of others: a deadlock, a serialization failure."""
+    """Return whether the server rolled back because of a deadlock or serialization failure."""
     return (_state(exc) or "").startswith("40")

@@ -1,4 +1,4 @@
-"""Who stands in a migration's way while it queues for a lock."""
+"""Identification of the sessions that block a migration."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from redrive.ledger.postgres.statements import text_of
 
 
 class Watch:
-    """While its block runs, notes who a session waits for, from a second connection that is made if it takes long."""
+    """A context manager that records which sessions block ``pid``. It connects only after ``every_s`` seconds."""
 
     def __init__(self, url: PostgresUrl, pid: int, every_s: float) -> None:
         self._url = url
@@ -43,10 +43,10 @@ class Watch:
                     self._seen = conn.execute(blockers, (self._pid,)).fetchall() or self._seen
                     self._done.wait(self._every_s)
         except RedriveError:
-            return  # Who it was stays unknown; that it waited does not.
+            return  # The lock timeout is still reported, without the blocker.
 
     def told(self) -> str:
-        """Who was last in the way."""
+        """Describe the most recently seen blockers."""
         if not self._seen:
             return "who holds it could not be seen"
         return "it is held by " + ", ".join(_told(*row) for row in self._seen[:5])

@@ -1,4 +1,4 @@
-"""The caller's own connection as a transaction of ours: same database, same statements, the caller's commit."""
+"""Ledger operations inside the application's own PostgreSQL transaction, which the application commits."""
 
 from __future__ import annotations
 
@@ -36,21 +36,21 @@ T = TypeVar("T")
 
 
 class Callers:
-    """Runs work in callers' transactions. With ``clock``, a test's time is ledger time there too."""
+    """A runner for operations in the application's transactions. Tests pass ``clock`` to override ledger time."""
 
     def __init__(self, url: PostgresUrl, clock: Callable[[], int] | None) -> None:
         self._url = url
         self._clock = clock
 
     def run(self, connection: Any, work: Callable[[PostgresTx], T]) -> T:
-        """``work(tx)`` in the open transaction of a sync connection or session."""
+        """Run ``work(tx)`` in the open transaction of a sync connection or session."""
         with _in_callers_words(self._url.where), translated(self._url.where):
             tx = sync_tx(connection, self._url.schema)
             self._set_clock(tx)
             return work(tx)
 
     async def run_async(self, connection: Any, work: Callable[[PostgresTx], T]) -> T:
-        """The same, of an async one."""
+        """Run ``work(tx)`` in the open transaction of an async connection or session."""
         connection = session_of(connection)
         tx = async_tx(connection, self._url.schema)
         if tx is None:
@@ -70,10 +70,9 @@ class Callers:
 
 
 def sync_tx(connection: Any, schema: str) -> PostgresTx:
-    """A sync connection's open transaction.
+    """Wrap the open transaction of a psycopg, SQLAlchemy or Django connection to PostgreSQL.
 
-    Raises :class:`InvalidInput` for anything else than a psycopg, SQLAlchemy or Django connection to PostgreSQL, for an
-    async one, and for one that would commit by itself.
+    Raise :class:`InvalidInput` for any other object, an async connection, or a connection that would autocommit.
     """
     connection = session_of(connection)
     kinds = kinds_of(connection)
@@ -90,7 +89,10 @@ def sync_tx(connection: Any, schema: str) -> PostgresTx:
 
 
 def async_tx(connection: Any, schema: str) -> PostgresTx | None:
-    """An async driver's open transaction; None for SQLAlchemy's, which brings its own ``run_sync``. Raises likewise."""
+    """Wrap an async connection's open transaction, with the same validation as :func:`sync_tx`.
+
+    Return None for SQLAlchemy, which provides its own ``run_sync``.
+    """
     kinds = kinds_of(connection)
     if "psycopg.AsyncConnection" in kinds:
         _check_psycopg(connection)
@@ -113,7 +115,7 @@ def async_tx(connection: Any, schema: str) -> PostgresTx | None:
 
 
 def begun(tx: PostgresTx, stamped: str) -> int:
-    """Ledger time, once the transaction's database turns out to hold the very ledger that is meant."""
+    """Check that the transaction is on the ledger identified by ``stamped``, and return ledger time."""
     known, now, made = tx.rows(sql("caller_begin"))[0]
     environment = stamped.partition("@")[0]
     if known != environment:
@@ -129,7 +131,7 @@ def begun(tx: PostgresTx, stamped: str) -> int:
 
 @contextmanager
 def _in_callers_words(where: str) -> Iterator[None]:
-    """What an error that :func:`~redrive.ledger.postgres.connect.translated` has translated means to the caller."""
+    """Report a missing or different ledger as an invalid ``connection`` argument."""
     try:
         yield
     except (LedgerVersion, InvalidInput, EnvironmentMismatch) as exc:

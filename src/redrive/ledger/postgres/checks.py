@@ -1,4 +1,4 @@
-"""``redrive check`` on a PostgreSQL ledger: the server, its settings, the way to it, and what this user may do."""
+"""``redrive check`` on PostgreSQL: server, settings, connection pooling and privileges."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     import psycopg
 
 FEW: Final = 10
-"""Fewer free connections than this are worth a warning."""
+"""Warn if fewer than this many connections are free."""
 _WANTED: Final[Mapping[str, tuple[tuple[str, ...], bool, str]]] = {
-    # name: (values that will do, whether any other is a failure, what to do)
+    # name: (accepted values, whether another value is a failure rather than a warning, advice)
     "fsync": (("on",), True, "set fsync = on: without it a crash of the host can destroy the whole database"),
     "full_page_writes": (
         ("on",),
@@ -50,7 +50,7 @@ _WANTED: Final[Mapping[str, tuple[tuple[str, ...], bool, str]]] = {
 
 
 def look(url: PostgresUrl, environment: str) -> Iterator[Finding]:
-    """Everything worth looking at. Raises where there is no connection, or where it is another environment's ledger."""
+    """Run all checks. Raise if the server is unreachable or the ledger belongs to another environment."""
     with closing(connect(url, bare=True)) as conn, translated(url.where):
         yield checks.ok("ledger", url.where)
         try:
@@ -78,7 +78,7 @@ def _settings(found: Mapping[str, str]) -> Iterator[Finding]:
 
 
 def _clock(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
-    """The round trip that took least says most."""
+    """Measure clock skew, using the fastest of three round trips."""
     looks = []
     for _ in range(3):
         before = time.time_ns() // 1000
@@ -90,7 +90,7 @@ def _clock(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
 
 
 def _pooler(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
-    """A pooler invents the process ID that it greets with; one per transaction lends one session to two clients."""
+    """Detect a connection pooler by its fake backend PID, and transaction pooling by clients sharing a session."""
     (pid,) = _rows(conn, url, "check_pid")[0]
     if pid == conn.info.backend_pid:
         return checks.ok("pooler", "none")
@@ -134,7 +134,7 @@ def _ledger(conn: psycopg.Connection[Any], url: PostgresUrl, environment: str, u
     if missing:
         yield _privileges(missing, url.schema, user)
     if any(kind == "SCHEMA" or what == "SELECT" for kind, _, what in missing):
-        return  # The rest cannot be seen.
+        return  # The remaining checks need read access.
     try:
         version = migrate.version_of(conn, url)
         lacks = migrate.pending(conn, url).todo if version else ()

@@ -17,9 +17,7 @@ Group = tuple[OutcomeKind, str, int | None, int]
 
 
 def successes(closings: Sequence[Closing]) -> dict[Group, list[Closing]]:
-    """What can take the short way, by kind and in the order of seq: plain successes that are their delivery's first
-    closing here.
-    """
+    """Group the successes that can be recorded in bulk, sorted by seq. Only a delivery's first outcome qualifies."""
     groups: dict[Group, list[Closing]] = {}
     seen: set[int] = set()
     for c in closings:
@@ -35,7 +33,7 @@ def successes(closings: Sequence[Closing]) -> dict[Group, list[Closing]]:
 
 
 def close_group(tx: PostgresTx, worker: int, group: Group, closings: Sequence[Closing]) -> set[tuple[int, int]]:
-    """Close plain successes of one kind that are under their current, unexpired leases; returns their (seq, fence)."""
+    """Record one group of successes whose leases are still valid. Return the ``(seq, fence)`` pairs recorded."""
     kind, category, status, flags = group
     ends = [(c.seq, c.fence, c.generation, c.attempt, c.started_at, c.deferrals, c.duration_us) for c in closings]
     arrays = [array(column) for column in zip(*ends, strict=True)]
@@ -50,7 +48,7 @@ def close_group(tx: PostgresTx, worker: int, group: Group, closings: Sequence[Cl
 
 
 def close_rest(tx: PostgresTx, now: int, worker: int, closings: Sequence[Closing]) -> list[Closed]:
-    """Record ends one by one, against states that are read and locked together; results in the order given."""
+    """Lock the deliveries together, then record their outcomes one by one. Return results in input order."""
     steady(tx)
     seqs = {c.seq for c in closings}
     states = {row[0]: StateRow._make(row[1:]) for row in tx.rows(sql("states_find"), (array(sorted(seqs)),))}
@@ -62,6 +60,6 @@ def close_rest(tx: PostgresTx, now: int, worker: int, closings: Sequence[Closing
         if c.seq in locked:  # by another transaction
             results.append(Closed.LATER)
             continue
-        # A row is as it was read until its first closing.
+        # The prefetched row is stale after the delivery's first outcome, so use it only once.
         results.append(close_one(tx, now, worker, c, states.pop(c.seq, None)))
     return results

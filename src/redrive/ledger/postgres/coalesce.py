@@ -1,10 +1,8 @@
-"""Many small orders, one statement: what waits while a commit is on its way goes together with the next.
+"""Group commit: enqueue and publish requests that arrive during a commit share the next statement.
 
-An order is answered only after the commit that made it durable. Orders of one statement do not touch each other: each
-is all or nothing by itself, and two that name the same work are never put into one statement. One that has to wait for
-somebody's open transaction is put aside, so that no other order waits with it.
-
-Orders are written in the order in which they were handed in, but for those that were put aside.
+A request returns only after its commit. Each request in a batch is atomic and independent, and requests that share an
+ID never share a statement. Requests are written in arrival order, except that one blocked by another transaction is
+set aside and retried in a separate thread so that it does not delay the rest.
 """
 
 from __future__ import annotations
@@ -32,26 +30,26 @@ R = TypeVar("R")
 MOST_ITEMS: Final = 2000
 MOST_BYTES: Final = 16 * 1024 * 1024
 NOTIFY_EVERY_S: Final = 0.01
-"""NOTIFY makes commits wait for each other: one process sends no more than this, and the last one never gets lost."""
+"""Minimum seconds between a process's NOTIFYs, which serialize commits. A final NOTIFY covers any skipped ones."""
 ASIDE: Final = 8
-"""Orders that wait for others' transactions at the same time, each in a thread."""
+"""Number of threads for requests blocked by other transactions."""
 _log = logging.getLogger("redrive.ledger")
 
 
 class Writer(Protocol):
-    """What writes orders. Both set each one's result or error, but for those that they say they did not write."""
+    """A batch writer. Both methods set the result or error of each request that is not blocked."""
 
     def write(self, group: list[PendingOrder], notify: bool) -> list[PendingOrder]:
-        """Write orders together; returns those that would have to wait for somebody's open transaction."""
+        """Write a batch and return the requests blocked by another transaction."""
         ...
 
     def write_aside(self, pending: PendingOrder, notify: bool, brief: bool) -> bool:
-        """Write one that waits for somebody's transaction; False if that went on."""
+        """Retry one blocked request. Return False if it is still blocked."""
         ...
 
 
 class Coalescer:
-    """One thread that takes orders, and a few for those that wait for others. ``wake()`` notifies workers."""
+    """A thread that batches requests, plus a small pool for blocked ones. ``wake()`` notifies workers."""
 
     def __init__(
         self, writer: Writer, wake: Callable[[], None] | None, clock: Callable[[], float] = time.monotonic
@@ -60,7 +58,7 @@ class Coalescer:
         self._wake = wake
         self._clock = clock
         self._queue: queue.SimpleQueue[PendingOrder | None] = queue.SimpleQueue()
-        """None: look around. There is a wake-up owed, or the end has come."""
+        """Incoming requests. None wakes the thread to check for a pending notification or shutdown."""
         self._thread: threading.Thread | None = None
         self._lock = threading.Lock()
         self._closed = False
@@ -72,7 +70,7 @@ class Coalescer:
         self._aside_count = 0
 
     def take(self, order: Order[R], rejected: Mapping[str, int]) -> R:
-        """Wait for an order, from a thread that may block."""
+        """Submit a request and block until it is committed."""
         future: Future[R] = Future()
 
         def deliver(pending: PendingOrder) -> None:
@@ -87,7 +85,7 @@ class Coalescer:
         return fork.result_of(future)
 
     async def take_async(self, order: Order[R], rejected: Mapping[str, int]) -> R:
-        """Wait for an order in a coroutine. Cancelling the wait does not undo the order."""
+        """Submit a request and await its commit. Cancelling the wait does not cancel the request."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[R] = loop.create_future()
 
@@ -111,7 +109,7 @@ class Coalescer:
             self._queue.put(pending)
 
     def close(self) -> None:
-        """Finish what was taken."""
+        """Finish all submitted requests and stop the threads."""
         with self._lock:
             if self._closed:
                 return
@@ -139,7 +137,7 @@ class Coalescer:
             blocked = self._writer.write(group, notify)
         except BaseException as exc:
             for pending in group:
-                if pending.result is None:  # else it is durable, whatever came after
+                if pending.result is None:  # a request with a result was committed before the error
                     pending.error = pending.error or exc
         left = set(map(id, blocked))
         done = [pending for pending in group if id(pending) not in left]
@@ -151,7 +149,7 @@ class Coalescer:
     # Notifying.
 
     def may_notify(self) -> bool:
-        """Whether a caller's transaction may carry a NOTIFY now; nobody makes up for one that may not."""
+        """Return whether an application's transaction may send NOTIFY now. A skipped one is not sent later."""
         return self._due()
 
     def _due(self) -> bool:
@@ -163,7 +161,7 @@ class Coalescer:
             return True
 
     def _written(self, notified: bool, something: bool) -> None:
-        """What was committed is owed a notification, unless it carried one: a caller's may never be committed."""
+        """Schedule a NOTIFY if a commit did not send one. An application's NOTIFY might be rolled back."""
         with self._lock:
             if something and self._wake is not None:
                 self._owed = not notified
@@ -177,7 +175,7 @@ class Coalescer:
         except Exception as exc:
             _log.debug("workers were not woken: %s", exc)
 
-    # Orders that wait for others' transactions.
+    # Requests blocked by other transactions.
 
     def _put_aside(self, pending: PendingOrder) -> None:
         with self._lock:
@@ -187,7 +185,7 @@ class Coalescer:
             self._aside_keys.update(set(keys_of(pending.order)))
         try:
             self._aside.submit(self._work_aside, pending)
-        except RuntimeError as exc:  # no thread to be had
+        except RuntimeError as exc:  # no thread could be started
             self._leave_aside(pending)
             pending.error = LedgerBusy(f"the order cannot wait for another transaction: {exc}", hint="try again")
             self._hand_back([pending])
@@ -199,7 +197,7 @@ class Coalescer:
             self._aside_keys = +self._aside_keys
 
     def _work_aside(self, pending: PendingOrder) -> None:
-        # With more of them than threads, none may keep a thread for long: the next may not have to wait any more.
+        # With more blocked requests than threads, wait only briefly: the next request may already be unblocked.
         brief = self._aside_count > ASIDE or pending.tries == 0
         pending.tries += 1
         late = time.monotonic() - pending.since >= PATIENCE_S
@@ -209,7 +207,7 @@ class Coalescer:
                 assert self._aside is not None
                 try:
                     self._aside.submit(self._work_aside, pending)
-                except RuntimeError:  # closed meanwhile: this thread is the last that can do it
+                except RuntimeError:  # the pool has shut down, so finish in this thread
                     self._work_aside(pending)
                 return
         except BaseException as exc:
@@ -220,7 +218,7 @@ class Coalescer:
         self._hand_back([pending])
 
     def _gather(self) -> list[PendingOrder]:
-        """The next orders that may share a statement."""
+        """Collect the next batch of requests that can share a statement."""
         group: list[PendingOrder] = []
         keys: set[bytes] = set()
         put_off, self._put_off = self._put_off, []
@@ -275,7 +273,7 @@ class Coalescer:
             if loop is None:
                 _deliver_all(members)
             else:
-                with contextlib.suppress(RuntimeError):  # the loop has been closed: nobody is waiting
+                with contextlib.suppress(RuntimeError):  # the caller's event loop is closed
                     loop.call_soon_threadsafe(_deliver_all, members)
 
 

@@ -1,4 +1,4 @@
-"""Where the ledger is, connections to it, and PostgreSQL's errors in redrive's words."""
+"""PostgreSQL URLs, connections and error translation."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ if TYPE_CHECKING:
 APPLICATION: Final = "redrive"
 CONNECT_TIMEOUT_S: Final = 5
 DEAD_PEER_MS: Final = 10_000
-"""A peer that acknowledges nothing for this long is taken for dead."""
+"""Milliseconds without a TCP acknowledgement after which the connection is considered dead."""
 _GONE: Final = frozenset({"OperationalError", "InternalError", "ConnectionError"})
-"""Errors without a SQLSTATE that mean a lost connection, by the names of PEP 249 and of Python.
+"""Names of the PEP 249 and built-in exceptions that mean a lost connection when they have no SQLSTATE.
 
-psycopg's InternalError is one: it was told two things in answer to one, a pooler's last words and the end.
+psycopg raises InternalError when one query gets two results: a pooler's final error and the disconnect.
 """
 SCHEMES: Final = ("postgresql://", "postgres://")
 _AUTHORITY: Final = re.compile(r"postgres(?:ql)?://([^/?#]*)(.*)", re.DOTALL)
@@ -56,9 +56,9 @@ _OPTIONS: Final = " ".join(
     )
 )
 _REFUSALS: Final = ("unsupported startup parameter", "command-line options")
-"""What pgbouncer and Neon, and RDS Proxy, say of them."""
+"""Error fragments with which pgbouncer, Neon and RDS Proxy reject startup options."""
 _TAKEN: Final = ("10s", "1min")
-"""What the session then says of two of them; some poolers drop them without a word."""
+"""The expected values of two startup options, checked because some poolers drop the options silently."""
 _SCHEMA: Final = re.compile(r"[a-z_][a-z0-9_]{0,47}")
 _WORDS: Final = (
     "all analyse analyze and any array as asc asymmetric authorization binary both case cast check "
@@ -71,9 +71,9 @@ _WORDS: Final = (
     "trailing true union unique user using variadic verbose when where window with"
 )
 _RESERVED: Final = frozenset(_WORDS.split())
-"""Words that name no schema unless they are quoted, and no statement quotes it."""
+"""Reserved words. They cannot be schema names, because redrive's statements do not quote the schema."""
 _open: WeakSet[psycopg.Connection[Any]] = WeakSet()
-"""Every connection of ours."""
+"""All connections that redrive has open in this process."""
 _log = logging.getLogger("redrive.ledger")
 _SWITCH: Final = {"on": True, "true": True, "1": True, "off": False, "false": False, "0": False}
 
@@ -86,29 +86,30 @@ class PostgresUrl:
     """
 
     conninfo: str = field(repr=False)
-    """What libpq is given."""
+    """The connection string for libpq."""
     where: str
-    """For people: the URL without what could be a password."""
+    """The URL for display, without anything that could be a password."""
     place: str = field(repr=False)
-    """Hosts, database and schema: URLs that agree in it name one ledger."""
+    """Hosts, database and schema. URLs with the same value refer to the same ledger."""
     schema: str = "redrive"
     notify: bool = field(default=True, hash=False)
-    """Whether workers are woken by NOTIFY; without, they poll."""
+    """Whether NOTIFY wakes workers. If False, they only poll."""
     pooled: bool = field(default=False, hash=False)
-    """Whether a transaction pooler may stand in between: nothing then relies on the session."""
+    """Whether to avoid session state, for compatibility with a transaction pooler."""
     detect_pooler: bool = True
     """False if the URL sets ``pooled`` explicitly."""
 
     @classmethod
     def parse(cls, text: str) -> PostgresUrl:
-        """``postgresql://user@host:port/database?schema=redrive&notify=off&pooled=on`` and libpq's own parameters.
+        """Parse ``postgresql://user@host:port/database?schema=redrive&notify=off&pooled=on``.
 
-        Raises :class:`ConfigError`, which never repeats the URL: it may hold a password.
+        Other parameters are passed to libpq. An invalid URL raises :class:`ConfigError`, whose message omits the URL
+        because it may contain a password.
         """
         if not text.startswith(SCHEMES):
             raise _refused("it does not begin with postgresql://")
         authority, tail = _AUTHORITY.findall(text)[0]
-        # A bare @, /, ? or # in a password moves the URL's borders: a part of it would be shown as the host.
+        # An unescaped @, /, ? or # in a password would cause part of it to be displayed as the host.
         if text.count("@") > 1 or "#" in text or "@" in tail:
             raise ConfigError(
                 "the ledger URL cannot be used: it is not clear where user and password end",
@@ -118,7 +119,7 @@ class PostgresUrl:
             )
         user, _, hosts = authority.rpartition("@")
         user = user.partition(":")[0]
-        # Several hosts are libpq's to try in turn.
+        # libpq accepts several hosts and tries them in order.
         if not all(_HOST.fullmatch(host) for host in hosts.split(",")):
             raise _refused("host or port cannot be read")
         parts = urlsplit(f"postgresql://{tail}")
@@ -179,7 +180,7 @@ def _refused(why: str) -> ConfigError:
 
 
 def driver() -> Any:
-    """The psycopg module, or a :class:`ConfigError` that says how to get it."""
+    """Import psycopg, or raise :class:`ConfigError` with installation instructions."""
     try:
         import psycopg
     except ImportError:
@@ -247,9 +248,9 @@ def track(conn: psycopg.Connection[Any]) -> psycopg.Connection[Any]:
 
 
 def leave_to_parent() -> None:
-    """In a forked child: let go of every connection, without a word to its server: it is the parent's.
+    """Drop inherited connections in a forked child without sending anything to the server.
 
-    A child that kept a socket open would keep the server from noticing that the parent is gone.
+    If the child kept the sockets open, the server would not notice when the parent exits.
     """
     for conn in list(_open):
         if conn.closed:
@@ -258,13 +259,13 @@ def leave_to_parent() -> None:
         if conn.info.transaction_status.name == "IDLE":
             conn.close()
         else:
-            fork.leave(conn)  # a thread was in the middle of something
+            fork.leave(conn)  # another thread was using it at the fork
     _open.clear()
 
 
 @contextmanager
 def translated(where: str) -> Iterator[None]:
-    """Turns the driver's errors into the :class:`RedriveError` that says what is wrong, and what to do."""
+    """Re-raise database driver errors as redrive errors."""
     try:
         yield
     except Exception as exc:
@@ -275,7 +276,7 @@ def translated(where: str) -> Iterator[None]:
 
 
 def state_of(exc: BaseException) -> str | None:
-    """The SQLSTATE of any driver's error, SQLAlchemy's and Django's wrapping included; '' for a lost connection."""
+    """Return an error's SQLSTATE, '' for a lost connection, or None. Unwrap SQLAlchemy and Django errors."""
     seen: BaseException | None = exc
     gone = False
     for _ in range(5):
@@ -284,14 +285,14 @@ def state_of(exc: BaseException) -> str | None:
         state = getattr(seen, "sqlstate", None) or getattr(seen, "pgcode", None)
         if isinstance(state, str):
             return state
-        # A wrapper may have such a name, and the state be on what it wraps.
+        # Keep looking: a wrapper with one of these names may wrap an error that has a SQLSTATE.
         gone = gone or any(kind.__name__ in _GONE for kind in type(seen).__mro__)
         seen = getattr(seen, "orig", None) or seen.__cause__
     return "" if gone else None
 
 
 def lost(exc: BaseException) -> bool:
-    """Whether the connection is gone, or about to go: nothing more can be said on it."""
+    """Return whether the error means that the connection is no longer usable."""
     state = state_of(exc)
     return state is not None and (state == "" or state[:2] == "08" or state[:3] == "57P" or state in ("25P03", "25006"))
 
@@ -338,7 +339,7 @@ _LAST_WORDS: Final = (
 
 
 def translate(exc: BaseException, where: str) -> RedriveError | None:
-    """The redrive error behind a driver's error; None for anything else, integrity errors among them."""
+    """Map a driver error to a redrive error. Return None for integrity errors and unrelated exceptions."""
     if isinstance(exc, RedriveError):
         return None
     state = state_of(exc)
@@ -351,7 +352,7 @@ def translate(exc: BaseException, where: str) -> RedriveError | None:
             hint="run: redrive init, or redrive migrate",
         )
     if state == "":
-        # libpq keeps the SQLSTATE of a refused connection to itself.
+        # libpq does not expose the SQLSTATE of a rejected connection.
         connecting = getattr(exc, "pgconn", None) is not None or "resolve host" in _message(exc)
         said = _said_when_connecting(_message(exc)) if connecting else None
         if said is None:
@@ -367,15 +368,15 @@ def translate(exc: BaseException, where: str) -> RedriveError | None:
 
 
 def _said_when_connecting(message: str) -> str | None:
-    """The SQLSTATE that goes with a server's or a pooler's last words to whom it turned away; None for any others.
+    """Infer the SQLSTATE from a server's or pooler's connection error message.
 
-    In another language than English the general advice has to do.
+    Return None for unrecognized messages, including those not in English.
     """
     return next((state for words, state in _LAST_WORDS if words.search(message)), None)
 
 
 def refusal(exc: BaseException, where: str) -> LedgerCorrupt | None:
-    """What the ledger's own CHECKs, triggers and unique indexes refused; None for anything else."""
+    """Map a violation of the ledger's constraints or triggers to :class:`LedgerCorrupt`. Otherwise return None."""
     if (state_of(exc) or "")[:2] != "23":
         return None
     return LedgerCorrupt(f"ledger {where} refused a change: {_message(exc)}", hint="run: redrive verify")

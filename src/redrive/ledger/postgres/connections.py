@@ -1,4 +1,4 @@
-"""Connections of our own: one thread with one connection, or a few that are shared. Lost ones are made anew."""
+"""Pooled and dedicated PostgreSQL connections that reconnect when lost."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ T = TypeVar("T")
 
 
 PLANS_S: Final = 30.0
-"""Seconds after which a session forgets its plans: whatever they were made for must not be outlived for long."""
+"""Seconds after which a session discards its cached query plans, which go stale as tables change size."""
 PLAN_LOOK_S: Final = 1.0
-"""Seconds between looks whether the tables have grown enough for plans to be kept (``plan_mode``)."""
+"""Minimum seconds between checks of whether the tables are large enough to cache plans (``plan_mode``)."""
 PLAN_LOOK_USES: Final = 100
-"""Uses of a session between them: an idle worker's few cheap looks need no look of their own each."""
+"""Connection uses required before an early ``plan_mode`` check, so that idle polling does not trigger one."""
 
 
 class QueryPlans:
-    """How long one session's plans live."""
+    """The expiry state of one session's cached query plans."""
 
     __slots__ = ("_looked", "_made", "_mode", "_schema", "_uses")
 
@@ -41,7 +41,7 @@ class QueryPlans:
         self._uses = 0
 
     def refresh(self, conn: psycopg.Connection[Any]) -> None:
-        """Look whether plans may be kept, and drop those that were made under other circumstances, or long ago."""
+        """Update the plan cache mode, and discard cached plans if they are old or the mode has changed."""
         now = time.monotonic()
         self._uses += 1
         if now - self._looked < (PLAN_LOOK_S if self._uses > PLAN_LOOK_USES else PLANS_S):
@@ -55,7 +55,7 @@ class QueryPlans:
 
 
 class Connections:
-    """A few connections, made when they are needed, kept for the next use, and dropped when they are lost."""
+    """A connection pool that connects on demand, keeps up to ``keep`` idle connections and drops broken ones."""
 
     def __init__(self, url: PostgresUrl, keep: int) -> None:
         self._url = url
@@ -65,9 +65,9 @@ class Connections:
 
     @contextlib.contextmanager
     def use(self, *, fresh: bool = False) -> Iterator[psycopg.Connection[Any]]:
-        """A connection that no transaction is open on. With ``fresh`` it has not been idle.
+        """Borrow a connection with no open transaction. ``fresh`` forces a new connection.
 
-        The driver's errors come out in redrive's words; what the ledger's own rules refuse as
+        Driver errors are re-raised as redrive errors, and constraint violations as
         :class:`~redrive.errors.LedgerCorrupt`.
         """
         if self._closed:
@@ -76,7 +76,7 @@ class Connections:
         if conn is None or plans is None:
             conn, plans = connect(self._url), QueryPlans(self._url.schema)
         try:
-            if not self._url.pooled:  # behind a pooler each transaction plans anew
+            if not self._url.pooled:  # plans are not cached behind a pooler
                 plans.refresh(conn)
             yield conn
         except BaseException as exc:
@@ -108,7 +108,7 @@ class Connections:
             self._idle.put((conn, plans))
 
     def close(self) -> None:
-        """Close what is idle; what is in use is closed when it comes back."""
+        """Close idle connections now, and borrowed connections when they are returned."""
         self._closed = True
         while True:
             try:
@@ -118,7 +118,7 @@ class Connections:
 
 
 def _clean(conn: psycopg.Connection[Any]) -> bool:
-    """End an open transaction; whether the connection can be used again."""
+    """Roll back any open transaction and return whether the connection is reusable."""
     try:
         if conn.info.transaction_status.name != "IDLE":
             conn.rollback()
@@ -136,7 +136,7 @@ class Dedicated:
         self._closed = False
 
     def _do(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
-        """Tried once more on a new connection: an idle one may have been closed by anybody."""
+        """Run ``work``, retrying once on a new connection in case the idle one was closed remotely."""
         seen: list[BaseException] = []
         try:
             with self._connections.use() as conn:
@@ -148,31 +148,31 @@ class Dedicated:
         except LedgerError as exc:
             if not lost(seen[0] if seen else exc.__cause__ or exc):
                 raise
-        # Where nothing was sent yet, nothing can have been committed.
+        # If work() was never called, nothing can have been committed.
         with self._connections.use(fresh=True) as conn:
             return work(conn, bool(seen))
 
     async def run(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
-        """``work(connection, again)`` in the connection's thread; ``again``: an earlier try may have been committed.
+        """Run ``work(connection, again)`` in the dedicated thread.
 
-        Cancelling the wait does not undo the work, nor keep it from being done.
+        ``again`` is True if an earlier try may have committed. Cancelling the wait does not cancel the work.
         """
         return await asyncio.shield(self.start(work))
 
     def start(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> asyncio.Future[T]:
-        """As :meth:`run`, for who keeps the future."""
+        """Schedule ``work`` as :meth:`run` does, and return its future."""
         with self._refusing():
             return asyncio.get_running_loop().run_in_executor(self._threads, self._do, work)
 
     def call(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
-        """As :meth:`run`, from a thread that may block."""
+        """Schedule ``work`` as :meth:`run` does, and block until it finishes."""
         with self._refusing():
             future = self._threads.submit(self._do, work)
         return fork.result_of(future)
 
     @contextlib.contextmanager
     def _refusing(self) -> Iterator[None]:
-        """Say why the thread takes no work."""
+        """Translate a failure to schedule work into a ledger error."""
         try:
             yield
         except RuntimeError as exc:
@@ -181,7 +181,7 @@ class Dedicated:
             raise LedgerBusy(f"the ledger cannot be asked: {exc}", hint="try again") from None
 
     def close(self) -> None:
-        """Finish what is queued and close the connection."""
+        """Finish queued work and close the connection."""
         self._closed = True
         self._threads.shutdown(wait=True)
         self._connections.close()

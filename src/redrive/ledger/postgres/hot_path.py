@@ -1,4 +1,4 @@
-"""The hot path: claims, closes and heartbeats, each on a connection and a thread of its own."""
+"""Claims, outcomes and heartbeats, each with a dedicated connection and thread."""
 
 from __future__ import annotations
 
@@ -26,16 +26,16 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 LOST_CLAIM_S: Final = 6.0
-"""Seconds for which a claim may go on at the server after its client is gone: it waits 5 s for a lock at most."""
+"""Seconds that a claim may keep running on the server after a disconnect. Its lock timeout is 5 s."""
 LOOKS: Final = 5
 LOOK_AGAIN_S: Final = 0.04
-"""An outcome whose delivery is locked is tried so often, so far apart, before the worker is told to keep it."""
+"""Seconds between tries to record a locked delivery's outcome. After ``LOOKS`` tries, the worker retries later."""
 LOCK_NOT_AVAILABLE: Final = "55P03"
 _route = lru_cache(maxsize=4096)(identity.route_of)
 
 
 class HotPath:
-    """What workers of this process ask again and again. See ``domain.ports.WorkLedger`` for the methods."""
+    """The ledger operations that workers call most often. ``domain.ports.WorkLedger`` documents the methods."""
 
     def __init__(self, transactions: Transactions) -> None:
         self._url = url = transactions.url
@@ -47,14 +47,14 @@ class HotPath:
         self._seen: dict[int, int] = {}
         """The latest ``started_at`` that each of this process's workers was given."""
         self._unsure: set[int] = set()
-        """Workers whose last claim may have been committed without their knowing."""
+        """Workers whose last claim got no response but may have committed."""
         self._claimers: dict[int, int] = {}
-        """The server process that was last sent each one's claim."""
+        """The backend PID that ran each worker's last claim."""
         self._turns: dict[int, Turns] = {}
         self._leftovers = Leftovers()
 
     def close(self) -> None:
-        """Finish what is queued and close the connections."""
+        """Finish queued work and close the connections."""
         for connection in (self._claims, self._closes, self._beats):
             connection.close()
 
@@ -86,10 +86,10 @@ class HotPath:
             params = (worker, array(numbers), *wants, lease_us, since, unsure, solo, *turns.params(numbers, sum(wants)))
             rows = self._statement(conn, "reserve", lambda tx: tx.rows(sql(query), (*params, *left_out)))
             self._unsure.discard(worker)
-            # Leases of a claim whose answer was lost come alone.
+            # Leases recovered after a lost response have no trailing info row.
             info = read(rows.pop()[-1]) if rows and rows[-1][0] is None else None
             if rows:
-                # Not the last row's: what stands under a limit begins later, once the claim has the limit's lock.
+                # The last row may not be the newest: a lease subject to a limit starts once that limit is locked.
                 self._seen[worker] = newest = max(since, *(row[11] for row in rows))
                 self._observe(newest)
             leases = [Lease._make(row[:23]) for row in rows]
@@ -118,9 +118,9 @@ class HotPath:
         return await self._leftovers.take(worker)
 
     def _await_lost_claim(self, conn: psycopg.Connection[Any], worker: int) -> None:
-        """The server may still be at the claim whose connection was lost: what it commits later, nobody would know of.
+        """Wait for a disconnected claim to finish on the server, so that its leases can be recovered.
 
-        Behind a pooler nobody can tell which process that is; then such leases run out and are charged.
+        Behind a pooler the backend is unknown. Leases that it commits later expire and count as attempts.
         """
         pid = self._claimers.get(worker)
         end = time.monotonic() + LOST_CLAIM_S
@@ -138,14 +138,14 @@ class HotPath:
                 return [Closed.APPLIED] * len(closings)
             results = []
             for c in closings:
-                # One that is there twice is the second time one of the rest.
+                # A second outcome for the same lease uses the slow path.
                 results.append(Closed.APPLIED if (c.seq, c.fence) in done else Closed.LATER)
                 done.discard((c.seq, c.fence))
             for number in range(LOOKS):
                 left = [index for index, closed in enumerate(results) if closed is Closed.LATER]
                 if not left:
                     break
-                if number:  # somebody's transaction holds them, mostly for a moment only
+                if number:  # another transaction has locked them, usually briefly
                     time.sleep(LOOK_AGAIN_S)
                 rest = self._close_rest(conn, worker, [closings[index] for index in left])
                 for index, closed in zip(left, rest, strict=True):

@@ -1,8 +1,8 @@
-"""The functions of the schema: each stands once, as it is today, in ``functions/``, and all are installed together.
+"""Installation of the SQL functions defined in ``functions/``.
 
-That is done after the last step of a migration, and by ``redrive migrate`` alone where only functions have changed.
-During a deploy two releases migrate one schema, and the older one must leave the newer one's functions alone. So the
-table of steps has a row 0: the release whose functions are installed, and their digest.
+All functions are installed together after the last migration, or on their own if only functions have changed. During a
+deploy, an older release must not overwrite a newer release's functions. Row 0 of the migration table therefore records
+the release that installed them, and their digest.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _CREATED: Final = re.compile(r"^CREATE OR REPLACE FUNCTION \{schema\}\.(\w+)", r
 
 
 class Installed(NamedTuple):
-    """Whose functions a ledger has."""
+    """The release and digest of a ledger's installed functions."""
 
     release: str
     digest: str
@@ -31,7 +31,7 @@ class Installed(NamedTuple):
 
 @cache
 def functions() -> tuple[str, str]:
-    """What is installed before the steps, since they call it, and what is installed after them."""
+    """Return two SQL scripts: the functions that migrations depend on, and those installed after migrations."""
     texts = {
         entry.name: entry.read_text(encoding="utf-8")
         for entry in files("redrive.ledger.postgres").joinpath("functions").iterdir()
@@ -42,43 +42,43 @@ def functions() -> tuple[str, str]:
 
 
 def digest() -> str:
-    """SHA-256 of the functions without their comments."""
+    """Return the SHA-256 of the functions, ignoring comments."""
     return hashlib.sha256(bare("\n".join(functions())).encode()).hexdigest()
 
 
 def step() -> Migration:
-    """The functions as one more step, for a ledger that lacks nothing else."""
+    """Return a pseudo-migration that only installs the functions."""
     return Migration(ROW, "functions", "\n".join(functions()))
 
 
 def found(recorded: Iterable[Sequence[Any]]) -> Installed | None:
-    """Whose functions a ledger has, by its rows of (version, name, digest). None: of 0.3.0 or earlier."""
+    """Find the functions' entry among ``(version, name, digest)`` migration rows. Return None for 0.3.0 and earlier."""
     return next((Installed(name, known) for version, name, known in recorded if version == ROW), None)
 
 
 def ours(there: Installed | None) -> bool:
-    """Whether this release may install its functions: not over those of a newer one."""
+    """Return whether this release may install its functions without overwriting a newer release's."""
     from redrive import __version__
 
     return there is None or not is_older(__version__, there.release)
 
 
 def outdated(there: Installed | None) -> bool:
-    """Whether the ledger has an earlier release's functions, and they differ from this one's."""
+    """Return whether the installed functions differ from this release's and may be replaced."""
     return ours(there) and (there is None or there.digest != digest())
 
 
 def shared(there: Installed | None) -> bool:
-    """Whether the ledger has them from an earlier release that had the same."""
+    """Return whether an earlier release installed functions identical to this release's."""
     from redrive import __version__
 
     return there is not None and is_older(there.release, __version__) and there.digest == digest()
 
 
 def missing(names: Iterable[str]) -> list[str]:
-    """This release's functions that are not among ``names``.
+    """Return the functions that this release requires and that are not in ``names``.
 
-    Without one of them it cannot work. Where they are all there, an earlier release's will do until they are replaced:
-    a function whose parameters or meaning change gets another name.
+    If none are missing, an earlier release's definitions are compatible, because a function is renamed whenever its
+    parameters or meaning change.
     """
     return sorted({*_CREATED.findall("\n".join(functions()))}.difference(names))

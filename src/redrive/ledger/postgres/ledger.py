@@ -1,4 +1,4 @@
-"""The PostgreSQL ledger, behind the methods that the rest of redrive calls."""
+"""The PostgreSQL implementation of the ledger interface."""
 
 from __future__ import annotations
 
@@ -44,10 +44,10 @@ _HINTS: Final = frozenset({"enqueue", "operator"})
 
 
 class PostgresLedger:
-    """A schema on a PostgreSQL server. Implements ``redrive.ledger.base.Ledger``.
+    """A ledger in a PostgreSQL schema. Implements ``redrive.ledger.base.Ledger``.
 
-    Each kind of hot work has a connection and a thread of its own, so that a claim never waits behind a close. Nothing
-    is opened before it is needed, but for one look at the schema. ``clock`` (microseconds UTC) is for tests.
+    Claims, outcomes and heartbeats each have a connection and thread, so they never wait for each other. After an
+    initial schema check, connections open on demand. ``clock`` (UTC microseconds) is for tests.
     """
 
     def __init__(self, url: str, environment: str, clock: Callable[[], int] | None = None) -> None:
@@ -61,7 +61,7 @@ class PostgresLedger:
         fork.in_child(self, PostgresLedger._begin_anew)
 
     def _begin(self) -> None:
-        """Make what has threads and connections; it opens them when they are needed."""
+        """Create the components that own threads and connections, which start on demand."""
         self._threads = DaemonExecutor(KEPT, "redrive-ledger")
         self._notifier = Notifier(self._transactions)
         self._looks = Looks(self._transactions, self._notifier)
@@ -70,17 +70,16 @@ class PostgresLedger:
         self._coalescer = Coalescer(self._orders, self._notifier.tell_others if self.url.notify else None)
 
     def _begin_anew(self) -> None:
-        """In a forked child: threads and connections are its own. Those that were open are its parent's."""
+        """Discard the parent's threads and connections in a forked child."""
         leave_to_parent()
         if not self._closed:
             self._transactions.begin_anew()
             self._begin()
 
     def _identify(self) -> str:
-        """What tells this very ledger from another one of the same environment.
+        """Return an identifier that distinguishes this ledger from others in the same environment.
 
-        Raises a :class:`~redrive.errors.RedriveError` unless it is there, of a schema that this release can use, and of
-        our environment.
+        Raise :class:`~redrive.errors.RedriveError` if the ledger is missing, incompatible or in another environment.
         """
         with translated(self.where), closing(connect(self.url)) as conn:
             check(conn, self.url)
@@ -100,7 +99,7 @@ class PostgresLedger:
         return self.url.where
 
     def close(self) -> None:
-        """Finish what was taken and close every connection."""
+        """Finish queued writes and close every connection."""
         if self._closed:
             return
         self._coalescer.close()
@@ -111,7 +110,7 @@ class PostgresLedger:
         self._orders.close()
         self._transactions.close()
 
-    # Accepting.
+    # Enqueueing and publishing.
 
     def take(self, order: Order[R], rejected: Mapping[str, int]) -> R:
         return self._coalescer.take(order, rejected)
@@ -171,13 +170,13 @@ class PostgresLedger:
         return await self._in_thread(lambda: self.read_sync(query))
 
     async def _peek(self, query: Callable[[PostgresTx], T]) -> T:
-        """One cheap statement, or a few that need not agree."""
+        """Run cheap reads that do not need a consistent snapshot."""
         return await self._in_thread(lambda: self._transactions.peek(query))
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         if self._closed:
             raise LedgerError("the ledger is closed")
-        # Cancelling the wait does not undo the work, nor keep it from being done.
+        # Cancelling the wait does not cancel the work.
         return await asyncio.shield(asyncio.get_running_loop().run_in_executor(self._threads, work))
 
     # domain.ports.WorkLedger
@@ -290,7 +289,7 @@ class PostgresLedger:
     def subscribe(self, listener: Callable[[], None]) -> Callable[[], None]:
         return self._notifier.subscribe(listener)
 
-    # What only a file could do.
+    # Maintenance that applies only to SQLite.
 
     def check_structure(self) -> list[str]:
         return []

@@ -1,4 +1,4 @@
-"""Being told that there may be work: a connection that listens, and nothing that depends on it."""
+"""The LISTEN connection that wakes workers. It only reduces latency, because workers also poll."""
 
 from __future__ import annotations
 
@@ -16,24 +16,24 @@ if TYPE_CHECKING:
 
 _LOOK_S: Final = 0.5
 _ASK_S: Final = 15.0
-"""Seconds of silence after which the connection is asked whether it still lives."""
+"""Idle seconds after which the connection is pinged."""
 _log = logging.getLogger("redrive.ledger")
 
 
 class Listener:
-    """Calls ``heard()`` in its own thread after a NOTIFY, and after each new connection: something may be missed."""
+    """A thread that calls ``heard()`` on each NOTIFY, and after connecting in case a notification was missed."""
 
     def __init__(self, url: PostgresUrl, heard: Callable[[], None], own: Container[int]) -> None:
         self._url = url
         self._heard = heard
         self._own = own
-        """Server processes that notify for this process, which knows already."""
+        """Backend PIDs of this process's own connections, whose notifications are ignored."""
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, name="redrive-listen", daemon=True)
         self.connected = False
 
     def start(self) -> None:
-        """Begin to listen."""
+        """Start the listener thread."""
         self._thread.start()
 
     def stop(self) -> None:

@@ -1,9 +1,9 @@
-"""Migrations of the PostgreSQL schema: everything in one transaction, under an advisory lock of the ledger's own.
+"""PostgreSQL schema migrations, applied in one transaction under a per-ledger advisory lock.
 
-After the last step today's functions are installed (:mod:`redrive.ledger.postgres.install`).
+The SQL functions are installed after the last migration (:mod:`redrive.ledger.postgres.install`).
 
-A step that must lock a table which a long transaction holds would queue, and everybody else behind it. So it waits
-for :data:`LOCK_WAIT_S` only, gives up with nothing changed, and says who was in the way.
+A migration that waits for a table lock blocks every query behind it. It therefore waits only :data:`LOCK_WAIT_S`, then
+rolls back and reports the blocking sessions.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ if TYPE_CHECKING:
 PACKAGE: Final = "redrive.ledger.postgres"
 OLDEST: Final = 13
 LOCK_WAIT_S: float = 3.0
-"""How long a step queues for one lock before it gives up."""
+"""Seconds that a migration waits for each lock."""
 TURN_WAIT_S: float = 60.0
-"""How long a migration waits for another one of the same ledger."""
+"""Seconds to wait for a concurrent migration of the same ledger."""
 _BEGIN: Final = "BEGIN ISOLATION LEVEL READ COMMITTED"
 _LOCK_NOT_AVAILABLE: Final = "55P03"
 _NO_PRIVILEGE: Final = "42501"
@@ -43,7 +43,7 @@ class _Named(NamedTuple):
 
 
 class Server(NamedTuple):
-    """What a migration must know of the server and of its own session."""
+    """Properties of the server and the current session."""
 
     version_number: int
     version: str
@@ -64,7 +64,7 @@ class _State(NamedTuple):
 
 
 def migrations() -> tuple[Migration, ...]:
-    """Every step this release knows, in order."""
+    """Return this release's migrations in order."""
     return rules.load(PACKAGE)
 
 
@@ -77,13 +77,15 @@ def apply(
     finish: bool = False,
     force: bool = False,
 ) -> list[Migration]:
-    """Bring the ledger to this release's schema; returns the steps applied. Safe to run at any time, by many.
+    """Apply pending migrations in one transaction and return them. Idempotent and safe to run concurrently.
 
-    The functions come with every step; where nothing else is lacking, they are returned as a step of their own.
-    A new schema becomes a ledger of ``environment``. Steps of the second phase wait for ``finish``, which raises
-    :class:`~redrive.errors.Conflict` while workers of an older release are live, unless ``force`` is given. Ledger
-    time is the server's, or ``now``. Everything happens in one transaction: a failure leaves the database as it was.
-    Raises :class:`LedgerReadOnly` where a privilege is missing and :class:`LedgerBusy` where a lock is.
+    The SQL functions are installed too, and are returned as a pseudo-migration if nothing else is pending. A new ledger
+    is assigned to ``environment``. Breaking migrations require ``finish``. ``now`` overrides the server's time.
+
+    Raises:
+        Conflict: A breaking migration would affect running workers of an older release, and ``force`` is not set.
+        LedgerReadOnly: A privilege is missing.
+        LedgerBusy: A lock was not acquired in time.
     """
     with translated(url.where):
         conn.execute(_BEGIN)
@@ -94,7 +96,7 @@ def apply(
                 todo = _apply(conn, url, server, environment, now, finish, force, watch)
             conn.execute("COMMIT")
         except BaseException:
-            with suppress(Exception):  # a lost connection has rolled back by itself
+            with suppress(Exception):  # the server rolls back if the connection is lost
                 conn.execute("ROLLBACK")
             raise
     return list(todo)
@@ -123,8 +125,8 @@ def _apply(
     todo, _ = _lacking(version, there, finish=finish)
     if not todo:
         if install.shared(there):
-            # Recorded as this release's, no release between the two replaces them.
-            with suppress(Exception), conn.transaction():  # who may not write here has nothing else to do either
+            # Record this release as the installer, so that an intermediate release does not replace the functions.
+            with suppress(Exception), conn.transaction():  # best effort: the user may lack write access
                 _run(conn, url, "migration_functions", __version__, install.digest(), now)
         return todo
     if version and not force:
@@ -134,7 +136,7 @@ def _apply(
         for change in _changes(state, version, todo, there, environment, now):
             if isinstance(change, _Named):
                 _run(conn, url, change.name, *change.params)
-            else:  # Without parameters it is one simple query of many statements: functions hold semicolons.
+            else:  # Send the whole script as one simple query, because function bodies contain semicolons.
                 conn.execute(change.replace("{schema}", url.schema))
     except Exception as exc:
         if state_of(exc) == _LOCK_NOT_AVAILABLE:
@@ -161,7 +163,7 @@ def _changes(
     environment: str,
     now: int | None,
 ) -> Iterator[str | _Named]:
-    """Everything that applies ``todo``, in order: texts of many statements, and named statements."""
+    """Yield the SQL scripts and named statements that apply ``todo``, in order."""
     from redrive import __version__
 
     if not state.exists:
@@ -190,7 +192,7 @@ def script(
     finish: bool = False,
     force: bool = False,
 ) -> str:
-    """The SQL that :func:`apply` would run, for an administrator's psql; empty when nothing is pending."""
+    """Return the SQL that :func:`apply` would run as a psql script, or an empty string if nothing is pending."""
     with translated(url.where):
         server = check_server(conn, url)
         state = _state(conn, url)
@@ -222,9 +224,9 @@ def script(
 
 
 def pending(conn: psycopg.Connection[Any], url: PostgresUrl) -> Pending:
-    """What the ledger lacks of this release's schema.
+    """Return the pending migrations.
 
-    Raises :class:`NotFound` where there is no such schema, and as :func:`check` for one that is too new.
+    Raise :class:`NotFound` if the schema does not exist, or :class:`LedgerVersion` if it is too new.
     """
     with translated(url.where):
         check_server(conn, url)
@@ -235,15 +237,18 @@ def pending(conn: psycopg.Connection[Any], url: PostgresUrl) -> Pending:
 
 
 def version_of(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
-    """The schema version of the ledger; 0 where there is none yet. Raises :class:`NotALedger` for anything else."""
+    """Return the schema version, or 0 if there is no ledger yet. Raise :class:`NotALedger` for an unrelated schema."""
     with translated(url.where):
         return _version(conn, url) if _is_there(_state(conn, url), url) else 0
 
 
 def check(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
-    """Raise :class:`LedgerVersion` unless this release can work on the ledger as it is.
+    """Check that this release can use the ledger without migrating it.
 
-    :class:`NotFound` where there is no such schema, :class:`NotALedger` where it is something else.
+    Raises:
+        LedgerVersion: The schema version is incompatible or functions are missing.
+        NotFound: The schema does not exist.
+        NotALedger: The schema is not a ledger.
     """
     with translated(url.where):
         check_server(conn, url)
@@ -260,26 +265,26 @@ def check(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
 
 
 def missing_functions(conn: psycopg.Connection[Any], url: PostgresUrl) -> list[str]:
-    """The functions that this release needs and the ledger does not have, since an earlier release's are installed."""
+    """Return the SQL functions that this release requires and the ledger lacks."""
     if not install.outdated(installed(conn, url)):
         return []
     return install.missing(name for (name,) in _rows(conn, url, "functions_there"))
 
 
 def installed(conn: psycopg.Connection[Any], url: PostgresUrl) -> install.Installed | None:
-    """Whose functions the ledger has."""
+    """Return the release and digest of the installed SQL functions."""
     return install.found(_rows(conn, url, "migration_digests"))
 
 
 def check_environment(conn: psycopg.Connection[Any], url: PostgresUrl, environment: str) -> None:
-    """Raise :class:`EnvironmentMismatch` unless the ledger is stamped with ``environment``."""
+    """Raise :class:`EnvironmentMismatch` unless the ledger belongs to ``environment``."""
     with translated(url.where):
         rows = _rows(conn, url, "environment")
     rules.check_environment(rows[0][0] if rows else None, environment, url.where)
 
 
 def check_server(conn: psycopg.Connection[Any], url: PostgresUrl) -> Server:
-    """What the server is. Raises :class:`LedgerVersion` or :class:`LedgerError` for one that cannot hold a ledger."""
+    """Return the server's properties. Raise :class:`LedgerError` if its version or encoding is unsupported."""
     with translated(url.where):
         server = Server(*_rows(conn, url, "migration_server")[0])
     if server.version_number < OLDEST * 10_000:
@@ -296,9 +301,6 @@ def check_server(conn: psycopg.Connection[Any], url: PostgresUrl) -> Server:
             hint="create a database with ENCODING 'UTF8' (and TEMPLATE template0), and name that one",
         )
     return server
-
-
-# --- parts ------------------------------------------------------------------------------------------
 
 
 def _take_turn(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
@@ -320,7 +322,7 @@ def _state(conn: psycopg.Connection[Any], url: PostgresUrl) -> _State:
 
 
 def _is_there(state: _State, url: PostgresUrl) -> bool:
-    """Whether the schema is a ledger; False where it can become one."""
+    """Return True if the schema is a ledger, or False if it is missing or empty. Otherwise raise."""
     if state.ours:
         if not state.usage:
             raise LedgerReadOnly(

@@ -1,4 +1,4 @@
-"""Telling workers that there may be work: this process's own at once, all others by NOTIFY."""
+"""Worker wake-ups: direct calls within this process, and NOTIFY for other processes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _log = logging.getLogger("redrive.ledger")
 
 
 class Notifier:
-    """Tells, and is told. It is a hint: what was written is durable, and found later, whether it is heard or not."""
+    """Sender and receiver of worker wake-ups. A missed wake-up only delays work until the next poll."""
 
     def __init__(self, transactions: Transactions) -> None:
         self._transactions = transactions
@@ -28,9 +28,9 @@ class Notifier:
         self._lock = threading.Lock()
         self._closed = False
         self._own: set[int] = set()
-        """The server processes that notify for this process, which knows already."""
+        """Backend PIDs of this process's own connections, whose notifications are ignored."""
         self.heard = 0
-        """How often others have notified."""
+        """Number of notifications received from other processes."""
 
     def close(self) -> None:
         """Stop listening."""
@@ -40,13 +40,13 @@ class Notifier:
             self._listener.stop()
 
     def subscribe(self, worker: Callable[[], None]) -> Callable[[], None]:
-        """Call ``worker``, from any thread, when there may be new work; returns what ends that."""
+        """Call ``worker``, from any thread, when there may be new work. Return a function that unsubscribes."""
         url = self._transactions.url
         with self._lock:
             if url.notify and self._listener is None and not self._closed:
                 listener = Listener(url, self._on_notify, self._own)
                 listener.start()
-                self._listener = listener  # one that could not be started is made anew for the next worker
+                self._listener = listener  # set last, so the next subscriber retries if start() fails
             self._workers.append(worker)
 
         def end() -> None:
@@ -57,7 +57,7 @@ class Notifier:
 
     @property
     def listening(self) -> bool:
-        """Whether others' work is announced to this process."""
+        """Whether the LISTEN connection is active."""
         return self._listener is not None and self._listener.connected
 
     def _on_notify(self) -> None:
@@ -65,19 +65,19 @@ class Notifier:
         self.tell_own()
 
     def tell_own(self) -> None:
-        """Tell this process's workers."""
+        """Wake this process's workers."""
         for worker in list(self._workers):
             try:
                 worker()
-            except Exception:  # what was written is durable, and whoever wrote it is to be told so
+            except Exception:  # the write is committed, so its caller must not see an error
                 _log.exception("a worker could not be told of new work")
 
     def notifies_on(self, conn: psycopg.Connection[Any]) -> None:
-        """A NOTIFY will come from this connection: it is news to other processes only."""
+        """Register a connection that sends NOTIFY, so that this process ignores its own notifications."""
         self._own.add(conn.info.backend_pid)
 
     def tell_others(self) -> None:
-        """Tell every other process's workers."""
+        """Wake the workers of all other processes."""
         try:
             with self._transactions.connection() as conn:
                 self.notifies_on(conn)

@@ -1,4 +1,4 @@
-"""How idle workers look for work, and for what has run out: one call tells both."""
+"""Polling by idle workers. One query returns both the next due time and the next expiry."""
 
 from __future__ import annotations
 
@@ -13,42 +13,42 @@ from redrive.ledger.postgres.transact import Transactions
 from redrive.ledger.statements import sql
 
 LOOK_S: Final = 0.25
-"""Seconds after which an idle worker looks by itself: for work that nobody announced (SQL, a caller's commit)."""
+"""Seconds between polls, which find work that was enqueued without a NOTIFY (from SQL or by the application)."""
 TOLD_LOOK_S: Final = 0.5
-"""The same while the process listens for announcements."""
+"""Seconds between polls while the LISTEN connection is active."""
 _RECENT_US: Final = 600_000
 
 
 class Look(NamedTuple):
-    """The answer of ``look``. Times are ledger microseconds."""
+    """The result of the ``look`` query. Times are ledger microseconds."""
 
     now: int
     due_at: int | None
     ends_at: int | None
-    """When the first lease or age of all runs out."""
+    """The earliest time at which a lease expires or a delivery reaches its maximum age."""
 
 
 class Looks:
-    """The looks of one process, from any thread."""
+    """One process's polling state. Safe to use from any thread."""
 
     def __init__(self, transactions: Transactions, notifier: Notifier) -> None:
         self._transactions = transactions
         self._notifier = notifier
         self._phase = os.urandom(1)[0] / 256
-        """Part of the time between looks: a fleet's idle workers must not all look in one instant."""
+        """A random fraction of the polling interval, so that idle workers do not all poll at once."""
         self._last: Look | None = None
 
     def stamp(self) -> int:
-        """A number that changes when it is time to look."""
+        """Return a number that changes whenever a poll is due."""
         every_s = TOLD_LOOK_S if self._notifier.listening else LOOK_S
         return self._notifier.heard + int(time.monotonic() / every_s + self._phase)
 
     def next_due(self, routes: Iterable[int], after: int) -> int | None:
-        """When the next waiting delivery of these routes is due, of those due later than ``after``."""
+        """Return the earliest due time later than ``after`` among these routes' waiting deliveries."""
         return self._ask(routes, after).due_at
 
     def overdue(self) -> bool:
-        """Whether any lease or age has run out. A worker that has just looked for work need not ask again."""
+        """Return whether any lease or delivery has expired, reusing a recent poll if possible."""
         last, now = self._last, self._transactions.estimate()
         if last is None or not last.now <= now <= last.now + _RECENT_US:
             last = self._ask((), -1)
@@ -56,7 +56,7 @@ class Looks:
         return last.ends_at is not None and last.ends_at <= now
 
     def forget(self) -> None:
-        """What had run out has been seen to."""
+        """Discard the cached poll after the reaper has run."""
         self._last = None
 
     def _ask(self, routes: Iterable[int], after: int) -> Look:

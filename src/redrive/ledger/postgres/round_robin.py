@@ -1,4 +1,4 @@
-"""Where each worker of this process is in its turns. Memory alone: losing it costs a tenant one turn at most."""
+"""Round-robin cursors for fair claims. They are not persisted: losing them costs a tenant at most one turn."""
 
 from __future__ import annotations
 
@@ -15,28 +15,28 @@ from redrive.ledger.tx import Params
 
 LANES: Final = (0, 1, 2)
 REMEMBERED: Final = 10_000
-"""Tenants with several flows whose last flow is remembered; of more, some begin at their first flow again."""
+"""Maximum number of per-tenant flow cursors. An evicted tenant restarts at its first flow."""
 PASSED: Final = 80
-"""Of those, how many a claim is told of at least. It looks at as many tenants in one step, or as many as it wants."""
+"""Minimum number of flow cursors sent with a claim. Each step examines this many tenants, or more in a large claim."""
 IN_VAIN: Final = 2
-"""Claims in a row that may bring nothing and go on at once; then the worker waits as for anything that is closed."""
+"""Consecutive empty claims that are retried immediately before the worker waits, as it does for blocked work."""
 LOOK_AT_ALL_S: Final = 0.3
 
 
 class Turns:
-    """The cursors of one worker.
+    """One worker's round-robin cursors.
 
-    ``lows``: in the middle of a backlog, from which place on to look in a flow and lane (``flow ^ lane``, in order),
-    since a snapshot that somebody holds keeps dead index entries. What goes before that place and was not there then (a
-    producer's late commit, a released hold, a better priority) is found as soon as less is there than is wanted, and by
-    the next look at all, a fraction of a second later.
+    ``_lows`` stores the index position at which to resume each backlogged flow, sorted by ``flow ^ lane``. This skips
+    dead index entries retained by long-running snapshots. A delivery may later appear before that position (a late
+    commit, a released hold, a higher priority). It is found when the flow runs short, or when the positions are reset
+    after ``LOOK_AT_ALL_S`` seconds.
     """
 
     def __init__(self) -> None:
         self.rota = Rota()
         self._at: dict[tuple[int, int], tuple[int, int]] = {}
         self._flows: OrderedDict[tuple[int, int], int] = OrderedDict()
-        """By share and line (route and lane): the last flow that was served."""
+        """The flow served last, by tenant share and queue (route and lane)."""
         self._order: list[tuple[int, int]] = []
         self._lows: dict[int, int] = {}
         self._looked_at_all = float("-inf")
@@ -44,7 +44,7 @@ class Turns:
         self._opens: int | None = None
 
     def params(self, routes: Iterable[int], want: int) -> Params:
-        """The last nine parameters of ``reserve``."""
+        """Return the cursors as the last nine parameters of ``reserve``."""
         now = time.monotonic()
         if now - self._looked_at_all >= LOOK_AT_ALL_S:
             self._lows.clear()
@@ -62,7 +62,7 @@ class Turns:
         )
 
     def _near(self, after: Sequence[int], most: int) -> list[tuple[int, int]]:
-        """Shares whose turn comes next, of those whose flow is remembered."""
+        """Return the keys of the flow cursors for the tenants that are served next."""
         order = self._order
         if len(order) <= most or not after:
             return order[:most]
@@ -74,8 +74,10 @@ class Turns:
         return list(found)
 
     def settle(self, info: dict[str, Any], brought: int) -> tuple[bool, int | None]:
-        """Whether to ask again at once, and else when. What is closed must not keep a worker asking for ever; and what
-        any claim of such a walk has met counts, not only what the last one has.
+        """Return whether to claim again immediately, and otherwise when.
+
+        Immediate retries are bounded so that blocked work cannot cause a busy loop. The time returned is the earliest
+        reported by any claim in the series.
         """
         if brought or not (info["more"] or self._in_vain):
             self._in_vain, self._opens = 0, None
@@ -88,7 +90,7 @@ class Turns:
         return bool(info["more"] and brought), look_at
 
     def learn(self, info: dict[str, Any]) -> None:
-        """What a claim said of itself."""
+        """Update the cursors from a claim's ``info``."""
         for route, lane, share, left in info["at"]:
             self._at[route, lane] = (share, left)
         flows = info["flows"]
@@ -105,6 +107,6 @@ class Turns:
 
 
 def read(info: str) -> dict[str, Any]:
-    """The last row's ``info``."""
+    """Parse the ``info`` column of a claim's last row."""
     found: dict[str, Any] = json.loads(info)
     return found

@@ -1,6 +1,6 @@
-"""The ledger's fixed statements on PostgreSQL, in the parameter styles of its drivers.
+"""Named SQL statements for PostgreSQL, in each driver's parameter style.
 
-The texts number their parameters (``$1``), as PostgreSQL does, and name the schema ``{schema}``: the one substitution.
+The SQL files use numbered parameters (``$1``). ``{schema}`` is the only text substitution.
 """
 
 from __future__ import annotations
@@ -21,26 +21,26 @@ class Text(NamedTuple):
     """One statement, ready for each kind of driver."""
 
     dollar: str
-    """With ``$1``: for drivers that bind on the server by number."""
+    """SQL with ``$1`` placeholders, for drivers that bind on the server."""
     percent: str
-    """With ``%s``, in order of appearance: for drivers of PEP 249's ``format``."""
+    """SQL with ``%s`` placeholders, for drivers with PEP 249's ``format`` style."""
     order: tuple[int, ...]
-    """Which parameter each ``%s`` takes."""
+    """The parameter index for each ``%s``."""
 
 
 @cache
 def text_of(name: str, schema: str) -> Text:
-    """The statement called ``name``, without its comments."""
+    """Return the statement called ``name``, without comments."""
     return rendered(texts("postgres")[name], schema)
 
 
 def rendered(source: str, schema: str) -> Text:
-    """A statement with numbered parameters, for each kind of driver."""
+    """Render SQL with numbered parameters in both parameter styles."""
     dollar = bare(source).replace("{schema}", schema)
     order = tuple(int(number) - 1 for number in _NUMBERED.findall(dollar))
     return Text(dollar, _NUMBERED.sub("%s", dollar.replace("%", "%%")), order)
 
 
 def array(values: Iterable[int]) -> str:
-    """An array literal: every driver sends text as it is, and no driver builds an array faster than this."""
+    """Format integers as an array literal, which works with every driver and is faster than their adapters."""
     return "{" + _encoded(list(values))[1:-1] + "}"

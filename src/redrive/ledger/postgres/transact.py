@@ -1,4 +1,4 @@
-"""This process's own transactions on the ledger: how they begin, and what becomes of one whose connection is lost."""
+"""Transactions on redrive's own PostgreSQL connections, with recovery from lost connections."""
 
 from __future__ import annotations
 
@@ -22,19 +22,19 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 PATIENCE_S: Final = 10.0
-"""Seconds for which a lost server is waited for before the caller is told."""
+"""Seconds to keep retrying an unreachable server before raising."""
 KEPT: Final = 4
-"""Connections that are kept for the next transaction."""
+"""Maximum number of idle connections."""
 _FIRST_S: Final = 0.05
 
 
 def backoff(failures: int) -> float:
-    """Seconds before the next try: doubling, capped, and spread so that a fleet does not come back in one instant."""
+    """Return the retry delay in seconds: capped exponential backoff with jitter."""
     return float(min(_FIRST_S * 2 ** min(failures, 6), 1.0) * (0.5 + random.random()))  # noqa: S311
 
 
 class Transactions:
-    """Begins transactions on one ledger, and knows its time. ``clock`` (microseconds UTC) is for tests."""
+    """A transaction runner that also tracks ledger time. ``clock`` (UTC microseconds) is for tests."""
 
     def __init__(self, url: PostgresUrl, clock: Callable[[], int] | None) -> None:
         self.url = url
@@ -49,7 +49,7 @@ class Transactions:
         return self.url.pooled or self._clock is not None or failpoint.ARMED
 
     def begin_anew(self) -> None:
-        """Forget the connections: in a forked child they are its parent's."""
+        """Start a new connection pool, as a forked child must."""
         self._connections = Connections(self.url, KEPT)
 
     def close(self) -> None:
@@ -57,20 +57,20 @@ class Transactions:
         self._connections.close()
 
     def connection(self, *, fresh: bool = False) -> AbstractContextManager[psycopg.Connection[Any]]:
-        """One of the connections; see :meth:`~redrive.ledger.postgres.connections.Connections.use`."""
+        """Borrow a connection. See :meth:`~redrive.ledger.postgres.connections.Connections.use`."""
         return self._connections.use(fresh=fresh)
 
     # Time.
 
     def estimate(self) -> int:
-        """Ledger time as far as this process can tell without asking."""
+        """Estimate ledger time without querying the database."""
         if self._clock is not None:
             return self._clock()
         now, since = self._seen
         return now + (time.monotonic_ns() - since) // 1000
 
     def observe(self, now: int) -> None:
-        """Ledger time was just read."""
+        """Record ``now`` as the current ledger time."""
         self._seen = (now, time.monotonic_ns())
 
     # Writing.
@@ -78,9 +78,9 @@ class Transactions:
     def statement(
         self, conn: psycopg.Connection[Any], point: str, work: Callable[[PostgresTx], T], *, framed: bool = False
     ) -> T:
-        """Run one statement, which is its own transaction; with ``framed``, several in one.
+        """Run one statement in autocommit mode, or several in one transaction if ``framed`` is set.
 
-        For the hot path: nothing is tried again, and nothing goes around a statement that does not need it.
+        This is for the hot path: it does not retry, and omits BEGIN and COMMIT where possible.
         """
         tx = PsycopgTx(conn, self.url.schema)
         if not (self._framed or framed):
@@ -95,9 +95,9 @@ class Transactions:
         return result
 
     def write(self, operation: Operation[T], point: str) -> T:
-        """Run ``operation(tx, now)`` and commit. While it certainly did not happen it is tried again, for 10 s.
+        """Run ``operation(tx, now)`` and commit, retrying lost connections for up to 10 s.
 
-        A commit whose answer was lost is looked up by the transaction's ID: what took effect is not done again.
+        If the response to COMMIT is lost, look up the transaction ID so that a committed operation is never repeated.
         """
         end = time.monotonic() + PATIENCE_S
         failures = 0
@@ -128,7 +128,7 @@ class Transactions:
             self.observe(now)
             results.append(operation(tx, now))
             commit.xid = tx.rows(sql("transaction_id"))[0][0]
-            if commit.xid is not None:  # else it has written nothing
+            if commit.xid is not None:  # a read-only transaction has no ID
                 hit(point + ".before_commit")
             commit.after = tx.after_commit
             commit.asked = True
@@ -136,12 +136,12 @@ class Transactions:
             hit(point + ".after_commit")
 
     def _set(self, tx: PostgresTx) -> None:
-        """The settings that a transaction of ours begins with, where its session has none or a test sets the time."""
+        """Apply per-transaction settings, which are needed behind a pooler or with a test clock."""
         if self._framed:
             tx.rows(sql("transaction_settings"), ("" if self._clock is None else str(self._clock()),))
 
     def _took_effect(self, xid: str, end: float) -> bool:
-        """Whether a transaction was committed. Raises :class:`LedgerUnavailable` when nobody can say in time."""
+        """Return whether a transaction committed. Raise :class:`LedgerUnavailable` if still unknown at ``end``."""
         failures = 0
         while True:
             try:
@@ -150,7 +150,7 @@ class Transactions:
                 if status in ("committed", "aborted"):
                     return bool(status == "committed")
             except InvalidInput:
-                end = 0.0  # a server that has taken over and never heard of it: nobody can say
+                end = 0.0  # the new primary after a failover does not know this ID, so give up
             except LedgerError as exc:
                 if exc.__cause__ is None or not lost(exc.__cause__):
                     raise
@@ -180,9 +180,9 @@ class Transactions:
                     conn.rollback()
 
     def peek(self, query: Callable[[PsycopgTx], T], *, bare: bool = False) -> T:
-        """Run ``query(tx)``: one cheap statement, or a few that need not agree.
+        """Run cheap reads that do not need a consistent snapshot.
 
-        ``bare`` is for a call of a function that has settings of its own: it needs no transaction behind a pooler.
+        Set ``bare`` when calling a SQL function that has its own settings and so needs no transaction behind a pooler.
         """
         if self._framed and not (bare and self._clock is None):
             return self.read(query)
@@ -194,7 +194,7 @@ class Transactions:
         return self._twice(look)
 
     def _twice(self, look: Callable[[bool], T]) -> T:
-        """An idle connection may have been closed by anybody: reading is safe to try again."""
+        """Run a read, retrying once on a new connection in case the idle one was closed remotely."""
         try:
             return look(False)
         except LedgerError as exc:
@@ -204,7 +204,7 @@ class Transactions:
 
 
 class _Commit:
-    """How far a transaction got."""
+    """The progress of a commit, used to recover from a lost connection."""
 
     __slots__ = ("after", "asked", "xid")
 
@@ -214,7 +214,7 @@ class _Commit:
         self.after: list[Callable[[], None]] = []
 
     def done(self, result: T) -> T:
-        """It was committed: what waited for that is called."""
+        """Run the post-commit callbacks and return ``result``."""
         for call in self.after:
             call()
         return result

@@ -1,7 +1,7 @@
-"""The PostgreSQL ledger's transactions, over its own connections or over the caller's, whatever the driver.
+"""Transaction adapters for each supported PostgreSQL driver.
 
-Statements are written once, for synchronous code. An async connection runs them through SQLAlchemy's bridge between
-the two: the code waits in a greenlet while the event loop goes on, and a cancelled wait is raised where it waits.
+Ledger operations are synchronous. On an async connection they run through SQLAlchemy's greenlet bridge, which suspends
+them without blocking the event loop. Cancellation is raised at the suspended statement.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 _SAVEPOINT: Final = "redrive_part"
 _AT_ONCE: Final = {"stream_results": False}
-"""A caller may stream its own results; through a cursor on the server our statements would be run piecemeal."""
+"""Overrides the application's streaming option, since a server-side cursor would run statements incrementally."""
 
 
 class _Savepoint(Undo):
@@ -38,7 +38,7 @@ class _Savepoint(Undo):
 
 
 class PostgresTx:
-    """What every transaction on PostgreSQL shares; the rest is how its driver executes."""
+    """Base class for PostgreSQL transactions. Subclasses execute statements through a specific driver."""
 
     __slots__ = ("schema",)
     dialect: Final[Literal["postgres"]] = "postgres"
@@ -67,7 +67,7 @@ class PostgresTx:
 
     @contextmanager
     def savepoint(self) -> Iterator[Undo]:
-        """Savepoints of one name nest: the innermost one is meant."""
+        """Open a savepoint. Nested savepoints can share a name, which refers to the innermost one."""
         told = len(self.after_commit)
         self.post(f"SAVEPOINT {_SAVEPOINT}")
         try:
@@ -84,7 +84,7 @@ class PostgresTx:
 
 
 class PsycopgTx(PostgresTx):
-    """A transaction on a psycopg connection, whatever row or cursor factory it has."""
+    """A transaction on a psycopg connection that ignores its row and cursor factories."""
 
     __slots__ = ("_after_commit", "_cursor", "conn")
 
@@ -102,7 +102,7 @@ class PsycopgTx(PostgresTx):
         from psycopg.rows import tuple_row
 
         cursor: psycopg.Cursor[Any] = self._cursor(self.conn, row_factory=tuple_row)
-        # Binary: numbers and bytes cross as they are, at half the cost on either side.
+        # The binary format halves the cost of numbers and bytes on both client and server.
         return cursor.execute(self._text(sql).dollar, params or None, binary=True)
 
     def rows(self, sql: str, params: Params = ()) -> list[Row]:
@@ -112,11 +112,11 @@ class PsycopgTx(PostgresTx):
         return self._execute(sql, params).rowcount
 
     def post(self, sql: str, params: Params = ()) -> None:
-        """In a pipeline it is sent without waiting."""
+        """Execute a statement. In pipeline mode, do not wait for the result."""
         self._execute(sql, params)
 
     def many(self, sql: str, params: Sequence[Params]) -> int:
-        """All of them in one round trip."""
+        """Execute a statement for each parameter set, in one round trip."""
         if not params:
             return 0
         cursor = self._cursor(self.conn)
@@ -125,7 +125,7 @@ class PsycopgTx(PostgresTx):
 
 
 class AsyncPsycopgTx(PostgresTx):
-    """A transaction on a psycopg async connection; inside :func:`bridged`."""
+    """A transaction on a psycopg async connection. Use it inside :func:`bridged`."""
 
     __slots__ = ("conn",)
 
@@ -151,7 +151,7 @@ class AsyncPsycopgTx(PostgresTx):
 
 
 class AsyncpgTx(PostgresTx):
-    """A transaction on an asyncpg connection; inside :func:`bridged`."""
+    """A transaction on an asyncpg connection. Use it inside :func:`bridged`."""
 
     __slots__ = ("conn",)
 

@@ -1,1 +1,1 @@
-"""The embedded ledger: one SQLite file, one writer at a time, several processes."""
+"""The SQLite ledger: one file shared by several processes, with one writer at a time."""

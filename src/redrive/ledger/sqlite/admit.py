@@ -1,4 +1,4 @@
-"""Ceilings on the embedded ledger: looked at once the rows are in, while the savepoint around them can undo them."""
+"""Queue depth limits on SQLite, checked after the insert while a savepoint can still roll it back."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from redrive.ledger.tables import destinations as registry
 
 
 class _Line(NamedTuple):
-    """What one ceiling counts: the deliveries of a tenant, a handler, or a handler, destination and tenant."""
+    """The queue that a limit applies to: a tenant, a handler, or one handler, destination and tenant together."""
 
     gate: Gate
     handler: str = ""
@@ -25,9 +25,10 @@ class _Line(NamedTuple):
 
 
 def admit(tx: Tx, now: int, made: Iterable[tuple[NewDelivery, int]]) -> Refusal | None:
-    """What keeps one call's new deliveries out, each with its number; else those over a ceiling are flagged.
+    """Check one call's new ``(delivery, seq)`` pairs against the queue depth limits.
 
-    A refusal is counted by :func:`count_refused`, after what was inserted has been undone.
+    Return a refusal if a limit rejects the call. The caller must then roll back and call :func:`count_refused`.
+    Otherwise, flag the deliveries that exceed a limit and return None.
     """
     if not tx.rows(sql("ceilings"))[0][0]:
         return None
@@ -61,7 +62,7 @@ def admit(tx: Tx, now: int, made: Iterable[tuple[NewDelivery, int]]) -> Refusal 
 
 
 def count_refused(tx: Tx, path: str) -> None:
-    """Count a refused call, but for one in a caller's transaction."""
+    """Count a rejected call, unless it ran in the application's transaction."""
     if path != admission.CALLERS_PATH:
         tx.run(sql("rejection_count"), (TooMuchWaiting.code, 1))
 
@@ -73,7 +74,7 @@ def _lines(item: NewDelivery) -> Iterator[_Line]:
 
 
 def _waiting(tx: Tx, line: _Line, item: NewDelivery, most: int) -> int:
-    """How much waits under a ceiling; counted up to ``most``."""
+    """Count the waiting deliveries in a queue, stopping at ``most``."""
     kind = line.gate.kind
     versions = admission.versions_of(item.envelope_version)
     share = identity.share_of(item.tenant)
@@ -83,7 +84,7 @@ def _waiting(tx: Tx, line: _Line, item: NewDelivery, most: int) -> int:
     elif kind is GateKind.HANDLER:
         looks = (("waiting_route", (identity.route_of(item.handler, version),)) for version in versions)
     else:
-        # Under share 0 is what a release before 0.3.0 accepted.
+        # Deliveries enqueued before 0.3.0 have share 0.
         looks = chain.from_iterable(
             (
                 ("waiting_flow", (route, whose, identity.flow_of(item.handler, version, item.destination, item.tenant)))
@@ -110,6 +111,6 @@ def _refused(tx: Tx, now: int, line: _Line, ceiling: int, waiting: int, needed: 
 
 
 def _called(tx: Tx, gate: Gate) -> str:
-    """The name of a registered destination; any other as it is."""
+    """Return the display name of a limit scope, resolving a destination ID to its name."""
     found = registry.find(tx, gate.name) if gate.kind is GateKind.DESTINATION else None
     return gate.name if found is None else found.name

@@ -1,4 +1,4 @@
-"""A copy of the SQLite file, made while others work on it."""
+"""Online backup of the SQLite file."""
 
 from __future__ import annotations
 
@@ -17,10 +17,13 @@ from redrive.ledger.sqlite.tx import RawTx
 
 
 def backup(url: str, environment: str, copy: Path) -> None:
-    """Copy the ledger, and whatever else its file holds, as it is at one moment. Nobody waits for it.
+    """Copy a consistent snapshot of the file, including application tables, without blocking writers.
 
-    ``copy`` is there only once it is whole and on the disk. Raises :class:`Conflict` if there is such a file already,
-    and :class:`LedgerCorrupt` if the ledger is damaged.
+    ``copy`` appears only after it is complete and synced to disk.
+
+    Raises:
+        Conflict: ``copy`` already exists.
+        LedgerCorrupt: The ledger is corrupt.
     """
     path = path_of(url)
     with closing(connect(path, read_only=not os.access(path, os.W_OK))) as conn:
@@ -55,7 +58,7 @@ def _write(conn: sqlite3.Connection, path: Path, copy: Path) -> None:
 
 
 def _check(part: Path, path: Path) -> None:
-    """Pages are copied as they are, damaged ones too: that is not to be found when the copy is needed."""
+    """Check the copy for corruption now rather than at restore time: SQLite copies corrupt pages unchanged."""
     with translated(path), closing(sqlite3.connect(part)) as own:
         own.create_function("filter_matches", 2, filter_matches, deterministic=True)
         found = damage(RawTx(own))

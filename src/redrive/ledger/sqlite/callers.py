@@ -1,4 +1,4 @@
-"""The caller's own connection as a transaction of ours: same file, same statements, the caller's commit."""
+"""Ledger operations inside the application's own SQLite transaction, which the application commits."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from redrive.ledger.sqlite.tx import CursorTx, SqlAlchemyTx, Tx
 
 T = TypeVar("T")
 _SYNC: Final = ("exec_driver_sql", "get_bind", "vendor")
-"""What synchronous connections and sessions of SQLAlchemy have, and Django's."""
+"""Attributes that identify a sync SQLAlchemy connection, a SQLAlchemy session or a Django connection."""
 
 
 def run_in(connection: Any, path: Path, environment: str, clock: LedgerClock, operation: Callable[[Tx, int], T]) -> T:
@@ -41,7 +41,7 @@ def run_in(connection: Any, path: Path, environment: str, clock: LedgerClock, op
     try:
         _check_file(tx, path)
         _check_open(tx)
-        # A write first: it takes the lock, so that nothing can come between what we read and what we write.
+        # Write first to acquire the write lock, so no other writer can commit between our reads and writes.
         now = tick(tx, clock.estimate())
         check_begun_here(path)
         _check_environment(tx, environment)
@@ -49,7 +49,7 @@ def run_in(connection: Any, path: Path, environment: str, clock: LedgerClock, op
     except sqlite3.Error as exc:
         raise translate(exc, path) from exc
     except Exception as exc:
-        original = getattr(exc, "orig", None)  # SQLAlchemy's wrapping
+        original = getattr(exc, "orig", None)  # unwrap a SQLAlchemy error
         if isinstance(original, sqlite3.Error):
             raise translate(original, path) from exc
         raise
@@ -58,7 +58,7 @@ def run_in(connection: Any, path: Path, environment: str, clock: LedgerClock, op
 async def run_in_async(
     connection: Any, path: Path, environment: str, clock: LedgerClock, operation: Callable[[Tx, int], T]
 ) -> T:
-    """As :func:`run_in`, on a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""
+    """Call :func:`run_in` through a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""
     connection = session_of(connection)
     kinds = kinds_of(connection)
     if is_of("sqlalchemy", kinds) and hasattr(connection, "run_sync"):
@@ -96,14 +96,18 @@ def _not_a_connection(connection: Any) -> InvalidInput:
 
 
 def _check_file(tx: Tx, path: Path) -> None:
-    """The ledger's own file, or nothing. Reads no page of it."""
+    """Require a connection to the ledger's file, without reading a database page."""
     files = [row[2] for row in tx.rows("PRAGMA database_list") if row[1] == "main"]
     if not files or not files[0] or not Path(files[0]).samefile(path):
         raise _another_database(path)
 
 
 def _check_open(tx: CursorTx | SqlAlchemyTx) -> None:
-    """The driver is asked, after a first statement: SQLAlchemy does not know SQLite's autocommit, and begins late."""
+    """Require an open transaction.
+
+    Call this after the first statement, because SQLAlchemy begins transactions lazily. It queries the driver, because
+    SQLAlchemy does not track SQLite's autocommit state.
+    """
     driver: Any = tx.conn if isinstance(tx, CursorTx) else tx.connection.connection.driver_connection
     if sqlite_autocommits(driver):
         raise no_transaction("execute BEGIN IMMEDIATE first, or use a transactional connection")

@@ -1,8 +1,8 @@
-"""Moving the write-ahead log into the file.
+"""Write-ahead log (WAL) checkpoints.
 
-SQLite before 3.51.3 can lose what another connection commits during a checkpoint
-(https://www.sqlite.org/wal.html#the_wal_reset_bug), so redrive lets nobody write meanwhile. It does so on every
-version: the log begins again only once all of it has been moved, which never happens while others go on writing.
+SQLite before 3.51.3 can lose a transaction that another connection commits during a checkpoint
+(https://www.sqlite.org/wal.html#the_wal_reset_bug), so redrive holds the write lock while checkpointing. Newer versions
+need the lock too: the WAL resets only after a complete checkpoint, which continuous writers would prevent.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ _FRAME_HEADER: Final = 24
 
 
 def is_as_long(path: Path, size: int) -> bool:
-    """Whether the log holds ``size`` bytes of changes since it last began again. Its file never gets shorter.
+    """Return whether at least ``size`` bytes were written to the WAL since its last reset.
 
-    Each page in it carries the salt of the log's header, unless it is left over from before:
+    The file never shrinks, so its length is no guide. A frame is current if its salt matches the WAL header:
     https://www.sqlite.org/fileformat2.html#the_write_ahead_log
     """
     try:
@@ -37,7 +37,10 @@ def is_as_long(path: Path, size: int) -> bool:
 
 
 def checkpoint(path: Path, writing: sqlite3.Connection) -> None:
-    """Move the log into the file, while ``writing`` has the write lock: SQLite refuses it on that connection itself."""
+    """Checkpoint the WAL while ``writing`` holds the write lock.
+
+    This needs a second connection, because SQLite cannot checkpoint inside a transaction.
+    """
     assert writing.in_transaction
     with contextlib.closing(connect_ledger(path)) as conn:
         conn.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()

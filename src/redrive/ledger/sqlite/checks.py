@@ -27,7 +27,7 @@ from redrive.ledger.sqlite.statements import sql
 
 
 def look(url: str, environment: str) -> Iterator[Finding]:
-    """Everything worth looking at. Raises where the file cannot be opened, or is another environment's ledger."""
+    """Run all checks. Raise if the file cannot be opened or belongs to another environment."""
     path = path_of(url)
     with closing(connect(path, read_only=not os.access(path, os.W_OK))) as conn:
         version = identify(conn, path)
@@ -52,7 +52,7 @@ def look(url: str, environment: str) -> Iterator[Finding]:
         if version:
             with translated(path):
                 (stored,) = conn.execute(sql("clock_read")).fetchone()
-            # Ledger time behind this clock only says that nobody has written for a while.
+            # A stored time in the past is normal: it is the time of the last write.
             yield checks.clock(min(0, wall_us() - stored), 0, "ledger time")
 
 
@@ -84,7 +84,7 @@ async def _claims_test_job(url: str) -> bool:
 
 
 def _writable(path: Path) -> Finding:
-    # The write-ahead log is made beside the file.
+    # SQLite creates the write-ahead log in the same directory.
     if os.access(path, os.W_OK) and os.access(path.parent, os.W_OK | os.X_OK):
         return checks.ok("writable", "yes")
     return checks.failed("writable", "no", "check the permissions of the file and of its folder")

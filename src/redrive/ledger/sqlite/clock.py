@@ -1,8 +1,8 @@
-"""Ledger time on SQLite: microseconds UTC that never run backwards.
+"""Ledger time on SQLite: UTC microseconds that never decrease.
 
-The file has no clock of its own, so each write transaction stores the time it used. Ledger time is
-``max(process clock, what this process last used + monotonic time since, highest stored)``: setting the host's
-clock back, or a second process whose clock is behind, cannot make a lease or a due time come alive again.
+SQLite has no server clock, so each write transaction stores the time it used. Ledger time is
+``max(host clock, last observed time + monotonic time elapsed, stored time)``. A clock that is set back, or a process
+with a slow clock, therefore cannot revive an expired lease or postpone a delivery that is already due.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from collections.abc import Callable
 from typing import Final
 
 ALARM_US: Final = 5_000_000
-"""Ledger time this far ahead of the process clock is worth an alarm: somebody's clock was, or is, wrong."""
+"""Warn when ledger time is this far ahead of the host clock, which means that a clock is or was wrong."""
 
 
 def wall_us() -> int:
-    """This host's clock, in microseconds UTC."""
+    """Return the host's time in UTC microseconds."""
     return time.time_ns() // 1000
 
 
@@ -30,32 +30,31 @@ class LedgerClock:
     def __init__(self, wall: Callable[[], int] | None = None, monotonic: Callable[[], int] | None = None) -> None:
         self._wall = wall or wall_us
         self._monotonic = monotonic or (wall if wall is not None else _monotonic_us)
-        # One tuple, replaced whole: readers and the writer's thread share it.
+        # A single tuple, so that reader and writer threads can replace it atomically.
         self._anchor = (0, self._monotonic())
         self.skew_us = 0
-        """How far ledger time was ahead of the process clock when last looked at."""
+        """How far ledger time was ahead of the host clock at the last observation."""
 
     def estimate(self) -> int:
-        """Ledger time as far as this process can tell without reading the ledger."""
+        """Estimate ledger time without querying the database."""
         last, since = self._anchor
         return max(self._wall(), last + (self._monotonic() - since))
 
     def observed(self, now: int) -> None:
-        """The ledger confirmed that its time is ``now``."""
+        """Record ``now`` as the current ledger time."""
         self._anchor = (now, self._monotonic())
         self.skew_us = now - self._wall()
 
     def stored(self, highest: int) -> int:
-        """Ledger time for a reader that found ``highest`` on the ledger.
+        """Return ledger time, advancing to the stored time ``highest`` if that is later.
 
-        A process that only reads must go on from there too: behind another one's clock it would otherwise
-        never see a lease expire.
+        Without this, a read-only process whose clock lags a writer's would not see leases expire.
         """
         if highest > self.estimate():
             self.observed(highest)
         return self.estimate()
 
     def forget(self) -> None:
-        """Start again from the process clock, after an operator's repair."""
+        """Reset to the host clock after a clock repair."""
         self._anchor = (0, self._monotonic())
         self.skew_us = 0

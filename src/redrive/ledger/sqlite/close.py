@@ -1,4 +1,4 @@
-"""Closing on SQLite: plain successes in bulk, the rest by the rules of :mod:`redrive.ledger.lifecycle.close`."""
+"""Recording outcomes on SQLite: successes in bulk, others through :mod:`redrive.ledger.lifecycle.close`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _DURATION_MAX: Final = (1 << _DURATION_BITS) - 1
 
 
 def close(tx: RawTx, now: int, worker: int, closings: Sequence[Closing]) -> list[Closed]:
-    """Record how attempts ended. Plain successes under a current lease take the short way, in bulk."""
+    """Record attempt outcomes, in bulk for successes that have a current lease and no response excerpt."""
     plain = [c.outcome.kind in SUCCESS and c.outcome.excerpt is None for c in closings]
     short = [c for c, is_plain in zip(closings, plain, strict=True) if is_plain]
     if not short or not _close_successes(tx, now, short):
@@ -29,10 +29,10 @@ def close(tx: RawTx, now: int, worker: int, closings: Sequence[Closing]) -> list
 
 
 def _close_successes(tx: RawTx, now: int, closings: Sequence[Closing]) -> bool:
-    """All of them, or none: False when any is late, repeated or fenced off.
+    """Record successes in bulk. Write nothing and return False if any is late, duplicated or has a stale fencing token.
 
-    Two statements for each kind of success, whatever the size of the batch: the attempt row is made from the open
-    attempt on the state row, and the fence and the duration travel packed in one integer.
+    Each kind of success needs two statements regardless of batch size. The attempt row is built from the state row,
+    and the fencing token and duration are packed into one integer.
     """
     groups: dict[tuple[str, str, int | None, int], dict[int, int]] = {}
     for c in closings:

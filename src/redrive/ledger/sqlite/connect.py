@@ -1,4 +1,4 @@
-"""Opening the SQLite file, and SQLite's errors in redrive's words."""
+"""SQLite connections and error translation."""
 
 from __future__ import annotations
 
@@ -36,10 +36,9 @@ CACHE_KIB: Final = 65536
 
 
 def path_of(url: str) -> Path:
-    """The file behind ``sqlite:///relative.db`` or ``sqlite:////absolute.db``.
+    """Return the file path in ``sqlite:///relative.db`` or ``sqlite:////absolute.db``.
 
-    Raises :class:`ConfigError` for anything else, and for ``:memory:``: a ledger that dies with its process
-    is not one.
+    Raise :class:`ConfigError` for any other URL, including ``:memory:``, which is not durable.
     """
     prefix = "sqlite:///"
     if not url.startswith(prefix) or len(url) == len(prefix):
@@ -65,7 +64,7 @@ def path_of(url: str) -> Path:
 
 @contextmanager
 def translated(path: Path) -> Iterator[None]:
-    """Turns SQLite's errors into the :class:`LedgerError` that says what is wrong with the file, and what to do."""
+    """Re-raise SQLite errors as redrive errors."""
     try:
         yield
     except sqlite3.Error as exc:
@@ -73,7 +72,7 @@ def translated(path: Path) -> Iterator[None]:
 
 
 def translate(exc: sqlite3.Error, path: Path) -> LedgerError | NotFound:
-    """The redrive error behind a SQLite error."""
+    """Map a SQLite error to the corresponding redrive error."""
     code = getattr(exc, "sqlite_errorcode", 0) & 0xFF
     where = f"ledger {path}"
     if code in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED):
@@ -116,7 +115,7 @@ def _missing(path: Path) -> bool:
 
 
 def connect_ledger(path: Path) -> sqlite3.Connection:
-    """As :func:`connect`, to a file that is a ledger: sure of its locks, in a forked process too."""
+    """Connect to an existing ledger and check that its file locks are valid, which matters after a fork."""
     conn = connect(path)
     try:
         with translated(path):
@@ -132,10 +131,10 @@ def connect_ledger(path: Path) -> sqlite3.Connection:
 
 
 def share_alike(path: Path, beside: Path) -> None:
-    """Give a file beside the ledger its group and mode, so that all may use it who may use the ledger.
+    """Copy the ledger's group and mode to the file ``beside``, so that the same users can access both.
 
-    Whoever makes a file gives it their own first group, which others of the ledger's group need not be in. Only the
-    owner can change that, and the superuser, who gives the file away too.
+    A new file gets its creator's primary group, which other users of the ledger may not belong to. Only the owner or
+    root can change that. Root also copies the ledger's owner.
     """
     with suppress(OSError):
         wanted, there = path.stat(), beside.stat()
@@ -149,10 +148,10 @@ def share_alike(path: Path, beside: Path) -> None:
 
 
 def connect(path: Path, *, create: bool = False, read_only: bool = False) -> sqlite3.Connection:
-    """A connection in autocommit mode (transactions are begun by name), with redrive's settings.
+    """Open a connection in autocommit mode. Callers begin transactions explicitly.
 
-    WAL and ``synchronous=FULL``: a commit that returned is on the disk. No mmap. Automatic checkpoints are off:
-    the writer checkpoints, while nobody writes (``checkpoint.py``).
+    WAL with ``synchronous=FULL`` makes every commit durable. Memory mapping is off. Automatic checkpoints are off too,
+    because the writer checkpoints under the write lock (see ``checkpoint.py``).
     """
     if sqlite3.sqlite_version_info < MINIMUM_SQLITE:
         raise LedgerError(f"SQLite {sqlite3.sqlite_version} is too old", hint="redrive needs SQLite 3.38 or newer")
@@ -174,7 +173,7 @@ def connect(path: Path, *, create: bool = False, read_only: bool = False) -> sql
             conn.execute("PRAGMA mmap_size = 0")
             conn.execute("PRAGMA wal_autocheckpoint = 0")
             conn.execute("PRAGMA trusted_schema = OFF")
-            # Otherwise INSERT OR REPLACE would slip past the triggers that refuse a DELETE.
+            # Otherwise INSERT OR REPLACE would bypass the triggers that forbid DELETE.
             conn.execute("PRAGMA recursive_triggers = ON")
         except BaseException:
             conn.close()
@@ -183,9 +182,9 @@ def connect(path: Path, *, create: bool = False, read_only: bool = False) -> sql
 
 
 def use_wal(conn: sqlite3.Connection) -> None:
-    """Switch the file to a write-ahead log, if it is not. Waits for other processes as any statement does.
+    """Switch the file to WAL mode, retrying until the busy timeout.
 
-    SQLite itself does not wait here: it holds a read lock that it would have to give up first.
+    SQLite does not apply the timeout here itself, because it would have to release its read lock first.
     """
     give_up_at = time.monotonic() + BUSY_TIMEOUT_S
     while True:
@@ -199,9 +198,9 @@ def use_wal(conn: sqlite3.Connection) -> None:
 
 
 def identify(conn: sqlite3.Connection, path: Path) -> int:
-    """The schema version of the ledger in a file; 0 where there is none, whatever else the file holds."""
+    """Return the ledger's schema version, or 0 if the file contains no ledger."""
     with translated(path):
-        # One snapshot: another process may be making the ledger between two of these reads.
+        # Use one snapshot: another process may create the ledger between these reads.
         own = not conn.in_transaction
         if own:
             conn.execute("BEGIN")
@@ -215,10 +214,10 @@ def identify(conn: sqlite3.Connection, path: Path) -> int:
 
 
 def wal_defect() -> str | None:
-    """A sentence about a known write-ahead-log defect of the SQLite in use, or None.
+    """Return a warning if this SQLite version has the WAL reset bug, otherwise None.
 
-    SQLite 3.7.0 to 3.51.2 (but for 3.44.6 and 3.50.7) can lose what is committed during another connection's
-    checkpoint: https://www.sqlite.org/wal.html#the_wal_reset_bug
+    SQLite 3.7.0 to 3.51.2 (except the backports 3.44.6 and 3.50.7) can lose a transaction committed during another
+    connection's checkpoint: https://www.sqlite.org/wal.html#the_wal_reset_bug
     """
     version = sqlite3.sqlite_version_info
     fixed = version >= (3, 51, 3) or (version[:2] == (3, 44) and version[2] >= 6)

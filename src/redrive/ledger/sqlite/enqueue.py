@@ -1,7 +1,7 @@
-"""Accepting work: one transaction for the event, its deliveries and their first entries.
+"""Enqueueing and publishing on SQLite: an event and its deliveries are inserted in one transaction.
 
-Plain functions over a :class:`~redrive.ledger.sqlite.tx.Tx`, so that the same statements run in the writer's
-transaction or in the caller's own.
+The functions take a :class:`~redrive.ledger.sqlite.tx.Tx`, so they run in either the writer's transaction or the
+application's.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def _policy_row(policy: Policy) -> tuple[int, str]:
 
 
 def tick(tx: Tx, estimate: int) -> int:
-    """Ledger time for the caller's own transaction. As its first statement it also takes the write lock."""
+    """Advance and return ledger time. As a transaction's first statement, this also acquires the write lock."""
     now: int = tx.rows(sql("clock_tick"), (estimate,))[0][0]
     return now
 
@@ -58,10 +58,10 @@ def accept(
     producer: str,
     event_seqs: Sequence[int] | None = None,
 ) -> list[Enqueued]:
-    """Accept deliveries; one result per item, in order. Never raises for a duplicate or a conflict.
+    """Insert deliveries and return one result per item, in order. Duplicates and conflicts are results, not errors.
 
-    ``path`` and ``producer`` say where the call came from, for the list of repeats. ``event_seqs`` are the events that
-    hold the payloads, where it is not inline.
+    ``path`` and ``producer`` identify the caller in the record of duplicates. ``event_seqs`` gives the event that
+    stores each item's payload, if payloads are not inline.
     """
     if not items:
         return []
@@ -79,7 +79,7 @@ def accept(
         version, spec = _policy_row(item.policy)
         policies[version] = spec
         due = item.available_at if item.available_at is not None else now + item.delay_us
-        # Waiting for its hour is not ageing: the age budget runs from the moment the work is due.
+        # max_age counts from the due time, so a scheduled delay does not use it up.
         deadline = max(due, now) + item.policy.max_age
         event_seq = None if event_seqs is None else event_seqs[index]
         facts.append(
@@ -148,7 +148,7 @@ def accept_events(
     path: str,
     producer: str,
 ) -> list[Published]:
-    """Accept events, each with its deliveries. The first publish freezes the fan-out; a repeat returns it."""
+    """Insert events and their deliveries. A duplicate event returns the deliveries of its first publish."""
     seqs = _accept_event_rows(tx, now, events)
     deliveries: list[NewDelivery] = []
     event_seqs: list[int] = []
@@ -166,7 +166,7 @@ def accept_events(
 
 
 def _accept_event_rows(tx: Tx, now: int, events: Sequence[tuple[NewEvent, Sequence[NewDelivery]]]) -> list[int | None]:
-    """A seq for each new event, None for each known one."""
+    """Insert events and return each one's seq, or None if it already exists."""
     first = tx.rows(sql("event_next"))[0][0]
     rows = [
         (
@@ -190,9 +190,9 @@ def _accept_event_rows(tx: Tx, now: int, events: Sequence[tuple[NewEvent, Sequen
 
 
 def _insert_new(tx: Tx, statement: str, find: str, rows: Sequence[tuple[Any, ...]]) -> list[int | None]:
-    """Insert rows that begin with a dealt seq and an ID, and return the seqs; None for a row whose ID was there.
+    """Insert ``(seq, id, ...)`` rows and return each seq, or None if the ID already exists.
 
-    The writer is alone, so seqs are dealt from the highest there is.
+    There is only one writer, so callers can assign seqs by counting up from the current maximum.
     """
     if tx.many(statement, rows) == len(rows):
         return [row[0] for row in rows]
@@ -200,9 +200,9 @@ def _insert_new(tx: Tx, statement: str, find: str, rows: Sequence[tuple[Any, ...
 
 
 def _may_fail(tx: Tx, known: str, ids: Sequence[bytes]) -> bool:
-    """Whether a call may have to be undone: an ID is there, or twice in the call, or there is a ceiling.
+    """Return whether a call may need a rollback: an ID exists or appears twice, or a queue depth limit is set.
 
-    Only then is there a savepoint around it. Each page that changes under one is copied first: a fifth of the work.
+    Other calls skip the savepoint, which copies every modified page and accounts for a fifth of the cost.
     """
     return (
         len(set(ids)) < len(ids)
@@ -212,7 +212,7 @@ def _may_fail(tx: Tx, known: str, ids: Sequence[bytes]) -> bool:
 
 
 def _published(tx: Tx, now: int, event: NewEvent, *, path: str, producer: str) -> Published:
-    """An event that is already there, with the fan-out that its first publish froze."""
+    """Record a duplicate or conflicting publish and return the existing event's deliveries."""
     event_seq, event_type, known_hash = tx.rows(sql("event_find"), (event.event_id,))[0]
     same = known_hash == event.payload_hash and event_type == event.event_type
     repeats = [
@@ -225,9 +225,9 @@ def _published(tx: Tx, now: int, event: NewEvent, *, path: str, producer: str) -
 
 
 def accept_all(tx: Tx, now: int, items: Sequence[NewDelivery], *, path: str, producer: str) -> list[Enqueued]:
-    """As :func:`accept`, but all or nothing: with one conflict among them, or over a ceiling, nothing is accepted.
+    """Insert all deliveries, or none if one conflicts or a queue depth limit rejects the call.
 
-    The conflicts themselves are recorded, and are in the result; a refusal is counted.
+    Conflicts are still recorded and returned, and a rejection is counted.
     """
     undoable = _may_fail(tx, "identities_known", [item.delivery_id for item in items])
     if undoable:
@@ -252,21 +252,21 @@ def _created(items: Iterable[NewDelivery], results: Iterable[Enqueued]) -> Itera
 
 
 def note_conflicts(tx: Tx, now: int, results: Sequence[Enqueued], *, path: str, producer: str) -> None:
-    """Record conflicts with deliveries that are on the ledger, after what came with them was rolled back."""
+    """Record conflicts with existing deliveries after their batch was rolled back."""
     for result in results:
         if result.decided is Decided.CONFLICT and tx.rows(sql("identity_find"), (result.delivery_id,)):
             _repeat(tx, now, result.seq, result.delivery_id, same=False, path=path, producer=producer)
 
 
 def count_unlisted_conflicts(tx: Tx, count: int) -> None:
-    """Conflicts with events that went to nobody: there is no delivery to list them with."""
+    """Count conflicts on events that have no delivery to record them against."""
     count_rejections(tx, {Conflict.code: count})
 
 
 def publish_all(
     tx: Tx, now: int, events: Sequence[NewEvent], fan_out: FanOutOf, *, path: str, producer: str
 ) -> list[Published]:
-    """All of them, or, with one conflict among them or over a ceiling, none; see :func:`accept_all`."""
+    """Publish all events, or none if one conflicts or a queue depth limit rejects the call."""
     undoable = _may_fail(tx, "events_known", [event.event_id for event in events])
     if undoable:
         tx.run("SAVEPOINT redrive_publish")
@@ -303,6 +303,6 @@ def publish_all(
 
 
 def count_rejections(tx: Tx, counts: Mapping[str, int]) -> None:
-    """Add to the counts of enqueues that were refused before they reached the ledger, by error code."""
+    """Increment the counters of rejected enqueue calls, keyed by error code."""
     for code, count in counts.items():
         tx.run(sql("rejection_count"), (code, count))

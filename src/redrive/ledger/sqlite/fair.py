@@ -1,10 +1,10 @@
-"""Choosing what a claim takes: fairly, and within every limit. One transaction's body; the file's write lock is held.
+"""Fair selection of deliveries for a claim, within all limits. Runs in one transaction under the write lock.
 
-Between tenants (shares) round robin by weight, inside a tenant round robin between its flows, inside a flow by priority
-and age. What is closed is passed over and hides nobody: where the turns alone do not fill a claim, it walks on from
-flow to flow, and where that walk takes more than one claim, the next one goes on with it.
+Tenants (shares) are served by weighted round robin, a tenant's flows by round robin, and a flow's deliveries by
+priority and age. A flow is the queue for one handler version, destination and tenant. Blocked flows are skipped. If
+round robin does not fill the claim, a bounded scan visits the remaining flows, and the next claim resumes that scan.
 
-Statements are few and each answers in one step: a batch must not contend for the interpreter lock row by row.
+Each query returns a single JSON value, so a batch does not reacquire the GIL for every row.
 """
 
 from __future__ import annotations
@@ -26,43 +26,43 @@ from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
 
 SPREAD: Final = 64
-"""Shares, or flows of one share, in one step, where gates may stand over them."""
+"""Tenants, or flows of one tenant, read per query when limits may apply."""
 WIDE: Final = 512
-"""The same where there are none: whatever is looked at is taken."""
+"""Tenants or flows read per query when no limits apply, so that every row read can be claimed."""
 HOPS: Final = 512
-"""Shares and flows that one claim looks at beyond those it takes; half of them in turn."""
+"""Extra tenants and flows that one claim may examine. Round robin may use half, and the scan uses the rest."""
 WAKES: Final = 1000
 REMEMBERED: Final = 10_000
 
 Line = tuple[int, int]
-"""A route and a lane."""
+"""A queue, identified by route (handler version) and lane (first attempts, retries or replays)."""
 Place = tuple[int, int]
-"""A share and a flow."""
+"""A scan position: tenant share and flow."""
 BEGINNING: Final[Place] = (-1, -1)
 Share = tuple[int, int, int, list[int] | None]
-"""A share, its first and its last flow; where that is one and the same, the first of what is due in it."""
+"""A tenant's share number, its first and last flow and, if it has only one flow, its first due seqs."""
 
 
 @dataclass(slots=True)
 class _Walk:
-    """A look at every flow of a line that has brought nothing so far."""
+    """Progress of a scan over all flows of a queue that has not yet found a delivery to claim."""
 
     at: Place = BEGINNING
     origin: Place | None = None
-    """Where it began; None: it begins anew."""
+    """The starting position, or None to start a new scan."""
     around: bool = False
     look_at: int | None = None
-    """When the first of the gates that it met opens."""
+    """The earliest time at which a limit encountered by the scan allows work again."""
 
 
 @dataclass(slots=True)
 class Turns:
-    """Where one worker is in its turns. Memory alone: losing it costs a tenant one turn at most."""
+    """One worker's round-robin cursors. They are not persisted: losing them costs a tenant at most one turn."""
 
     at: dict[Line, tuple[int, int]] = field(default_factory=dict)
-    """The share that was served last, and how much of its turn is left."""
+    """For each queue, the tenant served last and the unused part of its quota."""
     flows: OrderedDict[tuple[int, int, int], int] = field(default_factory=OrderedDict)
-    """By route, lane and share, for those with several flows: the last flow that had its turn."""
+    """The flow served last, by route, lane and share. Only tenants with several flows have an entry."""
     walks: dict[Line, _Walk] = field(default_factory=dict)
     rota: Rota = field(default_factory=Rota)
 
@@ -76,29 +76,29 @@ class Turns:
 
 @dataclass(slots=True, eq=False)
 class _Flow:
-    """A candidate."""
+    """A flow being considered for the current claim."""
 
     share: int
     flow: int
     several: bool = False
-    """Its share has others."""
+    """Whether the tenant has other flows."""
     judged: bool = False
     limiting: Sequence[GateRow] = ()
     weight: int = 1
     closed: bool = False
     part: float = 1.0
-    """What of a round is its own: its tenant's weight, divided among the tenant's flows."""
+    """The tenant's weight divided by its number of flows."""
     quota: int = 0
     seqs: Sequence[int] = ()
-    """What is due in it beyond what is taken: the first ``read``."""
+    """The next due deliveries that are not yet selected, at most ``read`` of them."""
     read: int = 0
     taken: int = 0
     denied: bool = False
-    """A gate kept some of that back."""
+    """Whether a limit throttled some of this flow's deliveries."""
 
 
 class Choice:
-    """One claim. ``seqs`` is what it takes, in the order in which it was chosen."""
+    """The selection for one claim. ``seqs`` lists the chosen deliveries in order."""
 
     def __init__(self, tx: RawTx, now: int, turns: Turns, want: int, without: Sequence[tuple[str, str]] = ()) -> None:
         self._tx, self._now, self._turns, self._want = tx, now, turns, want
@@ -107,20 +107,20 @@ class Choice:
         self._gated = False
         self._hops = 0
         self._barred: set[int] = set()
-        """Routes whose handler may start nothing more."""
+        """Routes whose handler is blocked or at its limit."""
         self._met: dict[tuple[int, int, int, int], _Flow] = {}
         self._idle: list[tuple[int, int, int, int]] = []
-        """Flows in line that have nothing due."""
+        """Active flows with no due deliveries."""
         self._short: list[tuple[int, int, int, int]] = []
-        """Flows that have less due than they might have given."""
+        """Flows with fewer due deliveries than their quota."""
         self.seqs: list[int] = []
         self.cut = False
-        """The look ended before it came full circle."""
+        """Whether the search stopped before visiting every flow."""
         self.solo = False
 
     @property
     def _far(self) -> int:
-        """So many shares and flows are looked at."""
+        """The maximum number of tenants and flows to examine."""
         return HOPS if self._gated else HOPS + self._want
 
     @property
@@ -128,13 +128,13 @@ class Choice:
         return self._want - len(self.seqs)
 
     def choose(self, routes: Sequence[int], wants: Wants) -> None:
-        """Fill ``seqs`` from what is in line."""
+        """Fill ``seqs`` with due deliveries."""
         gated, lines, self.solo, sleeper = self._look(routes)
         if sleeper is not None and sleeper <= self._now:
             self._tx.run(sql("fair_wake"), (self._now, WAKES))
             gated, lines, self.solo, sleeper = self._look(routes)
         self._gated = gated or self._without is not None
-        # Redrives and retries, by their numbers; fresh work; and again what was held down to its number.
+        # Serve replays and retries up to their quotas, then first attempts, then the capped lanes again.
         there = [(route, lane) for route in routes for lane in (2, 1, 0) if [route, lane] in lines]
         redrives, second = wants.redrive, wants.retry + wants.redrive
         later = [line for line in there if line[1] == 0]
@@ -159,7 +159,7 @@ class Choice:
             self.cut = self.cut or (sleeper is not None and sleeper <= self._now)
 
     def choose_solo(self, routes: Sequence[int]) -> None:
-        """Fill ``seqs`` from what must be attempted alone."""
+        """Fill ``seqs`` with deliveries that must run in an isolated process."""
         self._gated = self._look(routes)[0]
         for route in routes:
             for seq in self._answer("fair_solo", (route, self._now, 256)):
@@ -181,7 +181,7 @@ class Choice:
         return json.loads(self._tx.rows(sql(name), params)[0][0])
 
     def _lane(self, line: Line, mine: int) -> int:
-        """Take up to ``mine`` of one line; returns how many. What some of its flows have not, the others give."""
+        """Select up to ``mine`` deliveries from a queue and return the count. Unused quota goes to other flows."""
         before, end = len(self.seqs), len(self.seqs) + mine
         if mine <= 0 or self._is_barred(line[0]):
             return 0
@@ -199,10 +199,10 @@ class Choice:
         return route in self._barred or self.gating.bar is not None
 
     def _in_turn(self, line: Line, end: int, more: list[_Flow]) -> bool:
-        """Shares after the one that was served last, so much of each as its weight says; whether any is left out."""
+        """Serve tenants by weighted round robin from the cursor. Return whether any flow was left unvisited."""
         whole = end - len(self.seqs)
         last, left = self._turns.at.get(line, (-1, 0))
-        begin = last - (left > 0)  # its turn is not over
+        begin = last - (left > 0)  # resume an unfinished turn
         spread = min(SPREAD if self._gated else WIDE, whole)
         at, held, unseen, until = None, False, False, self._hops + self._far - HOPS // 2
         least = max(1, whole // (SPREAD if self._gated else WIDE))
@@ -210,7 +210,7 @@ class Choice:
             if not (circle or left or self._gated or self.seqs):
                 heads = [seq for *_, seqs in shares for seq in seqs or ()]
                 if len(heads) == self._want == least * len(shares):
-                    # Each has one flow and its part in it: all of it is taken, and the claim is full.
+                    # Fast path: each tenant has one flow that fills its quota, and together they fill the claim.
                     self.seqs += heads
                     at = (shares[-1][0], 0)
                     break
@@ -240,7 +240,7 @@ class Choice:
                 turn = turns.get(share, 0)
                 rest, denied = self._serve(line, own, turn, end, more)
                 then = None if rest else then
-                # Whoever was kept back only because others have just used up a gate is next.
+                # Keep the cursor on a tenant that was throttled only because others just used up a shared limit.
                 held = held or (denied and rest == turn)
                 if not held:
                     at = (share, rest if denied or len(self.seqs) >= end else 0)
@@ -256,7 +256,7 @@ class Choice:
         return unseen
 
     def _serve(self, line: Line, own: list[_Flow], turn: int, end: int, more: list[_Flow]) -> tuple[int, bool]:
-        """One share's turn: what is left of it, and whether a gate that others just used up kept something back."""
+        """Serve one tenant. Return its unused quota and whether a limit that this claim used up throttled it."""
         denied, closed = False, all(flow.closed for flow in own)
         rich: list[_Flow] = []
         for flow in own:
@@ -272,7 +272,7 @@ class Choice:
                 if flow.seqs or not ends:
                     rich.append(flow)
         if turn > 0 and len(self.seqs) < end and len(rich) < len(own):
-            # What some of its flows have not, its others give.
+            # Give unused quota to the tenant's other flows.
             before = len(self.seqs)
             rich = self._give(line, rich, min(end, before + turn), even=True)
             turn -= len(self.seqs) - before
@@ -280,7 +280,7 @@ class Choice:
         return turn, denied
 
     def _circle(self, line: Line, begin: int, spread: int, least: int) -> Iterator[tuple[list[Share], bool]]:
-        """Shares from the one after ``begin`` on, so many at a time and then more, round to it; True: that was all."""
+        """Yield growing batches of tenants after ``begin``, wrapping once. The flag is True when none remain."""
         after, around = begin, False
         while True:
             found: list[Share] = []
@@ -302,7 +302,7 @@ class Choice:
             after, spread = found[-1][0], max(spread, min(SPREAD, spread * 4))
 
     def _flows(self, line: Line, shares: Sequence[Share], most: int, least: int) -> tuple[list[_Flow], bool]:
-        """Up to ``most`` flows of each share, from the one after the last that had its turn; whether others wait."""
+        """Return up to ``most`` flows per tenant, starting after its cursor, and whether more exist."""
         found = [[first] if first == last else [] for _, first, last, _ in shares]
         several = [(o, share[0]) for o, (share, own) in enumerate(zip(shares, found, strict=True)) if not own]
         if several:
@@ -328,7 +328,7 @@ class Choice:
         return self._met.get(key) or self._met.setdefault(key, _Flow(share, flow))
 
     def _walk(self, line: Line, end: int) -> None:
-        """Every flow that may have more, from where the last such walk ended."""
+        """Scan all flows for deliveries to claim, resuming where the previous scan stopped."""
         walk = self._turns.walks.setdefault(line, _Walk())
         if walk.origin is None:
             walk.origin, walk.around, walk.look_at = walk.at, False, None
@@ -365,7 +365,7 @@ class Choice:
         walk.look_at = self.gating.look_at
 
     def _read(self, line: Line, flows: Sequence[_Flow]) -> None:
-        """What is due in them beyond what is taken, so many of each as its quota says."""
+        """Load each flow's next due deliveries, up to its quota."""
         alike: dict[tuple[int, int], list[_Flow]] = {}
         for flow in flows:
             if flow.quota > flow.read:
@@ -377,7 +377,7 @@ class Choice:
                 flow.seqs, flow.read = seqs, quota
 
     def _weigh(self, line: Line, flows: Sequence[_Flow]) -> None:
-        """What stands over each, by its first delivery."""
+        """Load each new flow's limits and weight, using its first delivery."""
         new = [flow for flow in flows if not flow.judged] if self._gated else []
         if new:
             for flow in new:
@@ -394,7 +394,7 @@ class Choice:
             flow.weight = max((gate.weight for gate in own if gate.kind == GateKind.TENANT), default=1)
 
     def _passable(self, flows: Sequence[_Flow], rest: int) -> int:
-        """How much of ``rest`` the gates over all of them let through together."""
+        """Estimate how many of ``rest`` deliveries the limits on these flows allow in total."""
         tight: dict[int, int] = {}
         for flow in flows:
             if not flow.closed and not flow.limiting:
@@ -404,7 +404,7 @@ class Choice:
         return max(1, min(rest, sum(tight.values())))
 
     def _take(self, flow: _Flow, most: int) -> int:
-        """Take up to ``most`` of what was read of a flow, as far as its gates have room."""
+        """Select up to ``most`` of a flow's loaded deliveries, within its limits, and return the count."""
         flow.denied = False
         if flow.closed or most <= 0 or not flow.seqs:
             return 0
@@ -420,13 +420,13 @@ class Choice:
         return count
 
     def _fill(self, line: Line, end: int, more: list[_Flow]) -> None:
-        """What nobody else wants goes to whoever has more."""
+        """Distribute the claim's unused capacity among flows that have more due deliveries."""
         for even in (True, True, False):
             if len(self.seqs) < end and more:
                 more = self._give(line, more, end, even=even)
 
     def _give(self, line: Line, flows: list[_Flow], end: int, *, even: bool) -> list[_Flow]:
-        """Take more of these flows, each its part of what is wanted or all it has; returns those that have yet more."""
+        """Select more deliveries, by weight if ``even`` and otherwise greedily. Return the flows not yet exhausted."""
         rest, parts = end - len(self.seqs), sum(flow.part for flow in flows)
         for flow in flows:
             flow.quota = math.ceil(rest * flow.part / parts) if even else rest

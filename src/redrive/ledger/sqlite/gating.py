@@ -1,6 +1,7 @@
-"""The gates over what a claim looks at: what they permit, when they open, and what is charged to them.
+"""Rate limits, concurrency limits, pauses and circuit breakers as they apply to one claim.
 
-One claim's, under the file's write lock: what is read here stays true until it commits.
+A gate is a limit scope, such as a handler or tenant. The claim holds the write lock, so values read here remain valid
+until it commits.
 """
 
 from __future__ import annotations
@@ -16,9 +17,9 @@ from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
 
 PLACE_US: Final = 100_000
-"""When to ask again for a place under a limit on concurrency: what ends elsewhere is not told to everybody."""
+"""Polling interval at a concurrency limit. Workers are not notified when another worker frees a permit."""
 WIDE: Final = (GateKind.ALL, GateKind.HANDLER)
-"""Gates over everything that a route has: with one of them shut, there is nothing to look for."""
+"""Limit scopes that cover a whole route. If one is blocked, searching the route is pointless."""
 
 
 @dataclass(slots=True)
@@ -37,17 +38,17 @@ class GateRow:
     breaker: int
     breaker_until: int
     room: int = -1
-    """How many leases it permits in this claim; -1: not worked out."""
+    """The number of leases allowed in this claim, or -1 if not yet computed."""
     used: int = 0
 
     def closed_until(self, now: int) -> int:
-        """When what closes it ends; 0: it is not closed."""
+        """Return the time until which the scope is paused or blocked, or 0 if it is neither."""
         until = max(self.blocked_until, self.paused_until, self.breaker_until if self.breaker else 0)
         return until if until > now else 0
 
     @property
     def limits(self) -> bool:
-        """Whether it counts what passes."""
+        """Whether a rate limit, concurrency limit or circuit breaker restricts the number of leases."""
         return self.interval_ns is not None or self.concurrency is not None or self.breaker != Breaker.CLOSED
 
     @property
@@ -56,23 +57,23 @@ class GateRow:
 
 
 class Gating:
-    """The gates that one claim has met."""
+    """The limit scopes encountered by one claim, and its usage of each."""
 
     def __init__(self, tx: RawTx, now: int, want: int) -> None:
         self._tx, self._now, self._want = tx, now, want
         self._known: dict[int, GateRow] = {}
         self._under: list[tuple[int, Sequence[GateRow]]] = []
-        """What is taken, each with the gates that count it."""
+        """The selected deliveries, each with the limits it counts against."""
         self.closed = False
-        """Something was kept back."""
+        """Whether any delivery was blocked or throttled."""
         self.full = False
-        """By a limit on concurrency."""
+        """Whether a scope with a concurrency limit throttled a delivery."""
         self.bar: int | None = None
-        """The kind of a wide gate that is shut."""
+        """The kind of route-wide scope (global or handler) that is blocked, if any."""
         self.look_at: int | None = None
 
     def over(self, seqs: Sequence[int]) -> list[list[GateRow]]:
-        """The gates that stand over each of these deliveries. Those that count know their room."""
+        """Return the limit scopes of each delivery, with their remaining capacity computed."""
         found: list[list[GateRow]] = [[] for _ in seqs]
         for o, *columns in json.loads(self._tx.rows(sql("gates_over"), (json.dumps(seqs),))[0][0]):
             found[o].append(self._known.get(columns[0]) or self._known.setdefault(columns[0], GateRow(*columns)))
@@ -82,7 +83,7 @@ class Gating:
         return found
 
     def shut(self, own: Sequence[GateRow]) -> bool:
-        """Whether a pause, a block or a breaker stands over it; what that means for the claim is kept."""
+        """Return whether a pause, block or circuit breaker applies, and record when to try again."""
         closed = [(until, gate) for gate in own if (until := gate.closed_until(self._now))]
         if not closed:
             return False
@@ -93,12 +94,12 @@ class Gating:
         return True
 
     def opens(self, at: int | None) -> None:
-        """Something may be had then."""
+        """Record that work may become available at ledger time ``at``."""
         if at is not None and at < gates.FOREVER:
             self.look_at = at if self.look_at is None else min(self.look_at, at)
 
     def permitted(self, limiting: Sequence[GateRow], wanted: int) -> int:
-        """How many of ``wanted`` deliveries under these gates may be taken; less than that is kept back by them."""
+        """Return how many of ``wanted`` deliveries the limits allow, and record any throttling."""
         allowed = min([wanted, *(gate.left for gate in limiting)])
         if allowed < wanted:
             for gate in limiting:
@@ -107,13 +108,13 @@ class Gating:
         return allowed
 
     def take(self, limiting: Sequence[GateRow], seqs: Sequence[int]) -> None:
-        """These are taken."""
+        """Count selected deliveries against their limits."""
         self._under += [(seq, limiting) for seq in seqs]
         for gate in limiting:
             gate.used += len(seqs)
 
     def charge(self, until: int) -> frozenset[int]:
-        """With the reservation: tokens, places, probes. Returns the seqs that are probes."""
+        """Persist the claim's rate tokens, concurrency permits and circuit breaker probes. Return the probes' seqs."""
         tx, now = self._tx, self._now
         places, probes = [], set()
         for gate in self._known.values():
@@ -133,7 +134,7 @@ class Gating:
         return frozenset(probes)
 
     def _rooms(self, limiting: Sequence[GateRow]) -> None:
-        """How many more leases each of them permits now."""
+        """Compute how many more leases each scope allows now."""
         held = self._held([gate for gate in limiting if gate.concurrency is not None])
         for gate in limiting:
             gate.room = 1 if gate.breaker != Breaker.CLOSED else self._want
@@ -143,7 +144,7 @@ class Gating:
                 gate.room = min(gate.room, max(0, gate.concurrency - held[gate.gate]))
 
     def _held(self, counting: Sequence[GateRow]) -> dict[int, int]:
-        """How many places are held. Where it matters, those of leases that ran out are given away first, for good."""
+        """Count concurrency permits in use. Near the limit, first revoke the permits of expired leases permanently."""
         if not counting:
             return {}
         held = dict.fromkeys([gate.gate for gate in counting], 0)
@@ -158,7 +159,7 @@ class Gating:
         return held
 
     def _spent(self, gate: GateRow, about: int) -> None:
-        """It kept something back: when to ask again. ``about`` so many are about to be taken."""
+        """Record that a limit is exhausted and when to try again, allowing for ``about`` more leases in this claim."""
         self.closed = True
         at = self._now + PLACE_US
         if gate.interval_ns is not None:

@@ -1,8 +1,8 @@
-"""Connections of the application's own that came along in a fork, and what SQLite wrongly believes because of them.
+"""Protection against application SQLite connections inherited through a fork.
 
-SQLite counts locks for the whole process, and a child inherits the count without the locks. A connection that redrive
-opens there would do without them, too: the last process to close the file, as it believes, removes the write-ahead log
-that the child still writes to.
+SQLite tracks file locks per process. A child inherits that bookkeeping but not the locks, so even a new connection in
+the child does not acquire them. Another process could then conclude that it is the last user of the file and delete
+the write-ahead log while the child is still writing to it.
 """
 
 from __future__ import annotations
@@ -19,10 +19,12 @@ from redrive.process import fork
 
 _FILE: Final = (510, 0x40000002)
 _MEMORY: Final = (1, 128)
-"""Length and start of what each connection in WAL mode keeps a shared lock on, in the file and in its shared memory:
-https://www.sqlite.org/src/file/src/os.h and https://www.sqlite.org/walformat.html."""
+"""Length and offset of the shared locks that each WAL connection holds on the database and ``-shm`` files.
+
+See https://www.sqlite.org/src/file/src/os.h and https://www.sqlite.org/walformat.html.
+"""
 _WRITER: Final = 120
-"""The byte of the shared memory that whoever writes has locked."""
+"""Offset of the write lock in the ``-shm`` file."""
 _FLOCK: Final = "hhqqi4x"
 """``struct flock`` on 64-bit Linux: type, whence, start, length, owner."""
 _HANDLES: Final = "/dev/fd"
@@ -34,21 +36,21 @@ INSTEAD: Final = (
 
 
 def hold_inherited_locks(path: Path) -> None:
-    """Take the locks that SQLite believes this process to have, if a connection to the file came along in a fork.
+    """Acquire the two shared WAL locks that SQLite assumes an inherited connection holds.
 
-    They are the two that every connection in WAL mode keeps. If none came along, this changes nothing.
+    This has no effect if no connection was inherited.
     """
     for file, (length, start) in ((path, _FILE), (_memory_of(path), _MEMORY)):
         for handle in _open_on(file):
-            with contextlib.suppress(OSError):  # somebody is about to remove the file
+            with contextlib.suppress(OSError):  # another process is about to delete the file
                 fcntl.lockf(handle, fcntl.LOCK_SH | fcntl.LOCK_NB, length, start)
 
 
 def check_inherited(path: Path) -> None:
-    """Raise :class:`LedgerError` if a connection that came along in a fork keeps this process from using the ledger.
+    """Raise :class:`LedgerError` if an inherited connection makes the ledger unsafe to use.
 
-    Call it when a connection has read. SQLite gives it the shared memory of the others in the process, and that is not
-    everybody else's any more if the parent has closed the file meanwhile.
+    Call this after a connection's first read. SQLite reuses the process's existing shared memory mapping, which is
+    stale if the parent has closed the database since the fork.
     """
     hold_inherited_locks(path)
     if Path(_HANDLES).is_dir() and not _open_on(_memory_of(path)):
@@ -56,9 +58,9 @@ def check_inherited(path: Path) -> None:
 
 
 def check_begun_here(path: Path) -> None:
-    """Raise :class:`InvalidInput` if a caller's transaction was begun before the fork: it is the parent's.
+    """Raise :class:`InvalidInput` if the application's transaction began in the parent process.
 
-    Call it when a connection of this process has the write lock, as SQLite believes.
+    Call this while SQLite considers this process to hold the write lock.
     """
     if fork.forked() and _writer(path) not in (os.getpid(), None):
         raise InvalidInput(
@@ -69,10 +71,7 @@ def check_begun_here(path: Path) -> None:
 
 
 def check_lock(path: Path) -> None:
-    """Raise :class:`LedgerError` if only SQLite believes that somebody writes, because of what came along in a fork.
-
-    Call it when the write lock has been waited for in vain.
-    """
+    """Raise :class:`LedgerError` if a write lock timeout was caused by a transaction inherited through a fork."""
     if fork.forked() and _writer(path) == NOBODY:
         raise LedgerError(
             f"ledger {path}: this process was forked while a transaction was open on it, which can never end here",
@@ -81,7 +80,7 @@ def check_lock(path: Path) -> None:
 
 
 def _writer(path: Path) -> int | None:
-    """The process that has the write lock, or :data:`NOBODY`. None where the system does not tell: only Linux does."""
+    """Return the PID holding the write lock, :data:`NOBODY` if it is free, or None if unknown (as outside Linux)."""
     if not hasattr(fcntl, "F_OFD_GETLK") or struct.calcsize("P") != 8:
         return None
     for handle in _open_on(_memory_of(path)):
@@ -96,7 +95,7 @@ def _memory_of(path: Path) -> Path:
 
 
 def _open_on(file: Path) -> list[int]:
-    """This process's handles on a file."""
+    """Return this process's open file descriptors for ``file``."""
     try:
         wanted = file.stat()
         names = [entry.name for entry in Path(_HANDLES).iterdir()]
@@ -104,7 +103,7 @@ def _open_on(file: Path) -> list[int]:
         return []
     found = []
     for handle in map(int, names):
-        with contextlib.suppress(OSError):  # the listing's own
+        with contextlib.suppress(OSError):  # the descriptor used for the listing is already closed
             if os.path.samestat(os.fstat(handle), wanted):
                 found.append(handle)
     return found

@@ -1,4 +1,4 @@
-"""The embedded ledger, behind the methods that the rest of redrive calls."""
+"""The SQLite implementation of the ledger interface."""
 
 from __future__ import annotations
 
@@ -52,9 +52,9 @@ _HINTS: Final = frozenset({"enqueue", "operator"})
 def create(
     url: str, environment: str, clock: LedgerClock | None = None, *, finish: bool = False, force: bool = False
 ) -> list[Migration]:
-    """Create the ledger file, or bring an existing one to this release's schema; returns the steps applied.
+    """Create or migrate the ledger file and return the migrations applied.
 
-    ``finish`` applies the second phase too, see :func:`redrive.ledger.sqlite.migrate.apply`.
+    ``finish`` also applies breaking migrations. See :func:`redrive.ledger.sqlite.migrate.apply`.
     """
     path = path_of(url)
     if not path.parent.is_dir():
@@ -65,7 +65,7 @@ def create(
         )
     with GATE, contextlib.closing(connect(path, create=True)) as conn:
         if identify(conn, path):
-            migrate.check_environment(conn, path, environment)  # before anything is changed, too
+            migrate.check_environment(conn, path, environment)  # fail before changing anything
         now = (clock or LedgerClock()).estimate()
         steps = migrate.apply(conn, path, now, environment, finish=finish, force=force)
         migrate.check_environment(conn, path, environment)
@@ -73,10 +73,10 @@ def create(
 
 
 class SqliteLedger:
-    """One SQLite file: a writer thread, a pool of read-only connections, and the statements between them.
+    """A ledger in one SQLite file, with a writer thread and a pool of read-only connections.
 
-    Implements ``redrive.ledger.base.Ledger``. Usable from any thread and any event loop. Every writing method is one
-    durable transaction. Opening checks that the file is a ledger of ``environment`` that this release can use.
+    Implements ``redrive.ledger.base.Ledger`` and is safe to use from any thread or event loop. Every write is atomic
+    and durable. The constructor checks the file's schema version and environment.
     """
 
     def __init__(self, url: str, environment: str, clock: LedgerClock | None = None) -> None:
@@ -118,7 +118,7 @@ class SqliteLedger:
             self._readers.pop().close()
 
     def _begin_anew(self) -> None:
-        """In a forked child: threads and connections are its own."""
+        """Discard the parent's threads and connections in a forked child."""
         fork.leave(self._watcher, self._pool, *self._readers)
         self.writer.begin_anew()
         self._readers = []
@@ -129,7 +129,7 @@ class SqliteLedger:
     def where(self) -> str:
         return str(self.path)
 
-    # Accepting.
+    # Enqueueing and publishing.
 
     def take(self, order: Order[R], rejected: Mapping[str, int]) -> R:
         return self.transact_sync(_taking(order, rejected), "enqueue")
@@ -171,7 +171,7 @@ class SqliteLedger:
         return await self.writer.run(operation, point)
 
     def transact_sync(self, operation: Operation[T], point: str = "operator") -> T:
-        """As :meth:`transact`, from a thread that may block."""
+        """Run ``operation(tx, now)`` in a write transaction and block until it commits."""
         return fork.result_of(self.writer.submit(operation, point))
 
     def read_sync(self, query: Callable[[Tx], T]) -> T:
@@ -201,7 +201,7 @@ class SqliteLedger:
         return self.read_sync(query)
 
     async def read(self, query: Callable[[Tx], T]) -> T:
-        """As :meth:`read_sync`, without blocking the event loop."""
+        """Run :meth:`read_sync` in a thread."""
         if self._pool is None:
             self._pool = ThreadPoolExecutor(_READERS, thread_name_prefix="redrive-reader")
         return await asyncio.get_running_loop().run_in_executor(self._pool, self.read_sync, query)
@@ -269,7 +269,7 @@ class SqliteLedger:
         return await self.writer.run(lambda tx, now: reserving.extend(tx, now, worker, leases, lease_us), "extend")
 
     def extend_sync(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> Extended:
-        """As :meth:`extend`, from the heartbeat's thread."""
+        """Extend leases synchronously, for the heartbeat thread."""
         operation = partial(_extending, worker, leases, lease_us)
         return Extended(self.transact_sync(operation, "extend"))
 
@@ -291,7 +291,7 @@ class SqliteLedger:
         return await self.writer.run(operation, "reap")
 
     async def overdue(self) -> bool:
-        """Whether the reaper has anything to do: one cheap read, so that an idle worker need not write to find out."""
+        """Return whether any lease or delivery has expired. This only reads, so idle workers can poll it cheaply."""
         return await self.read(lambda tx: bool(tx.rows(sql("reap_due"), (self._now_in(tx),))[0][0]))
 
     async def next_due(self, routes: Sequence[tuple[str, int]], after: int = -1) -> int | None:
@@ -313,7 +313,7 @@ class SqliteLedger:
                 self._watcher = connect_ledger(self.path)
                 self._watchers += 1
             stamp: int = self._watcher.execute("PRAGMA data_version").fetchone()[0]
-        return (self._watchers << 32) + stamp  # each connection counts from the beginning
+        return (self._watchers << 32) + stamp  # data_version restarts on each new connection
 
     def estimate(self) -> int:
         return self.clock.estimate()
@@ -328,7 +328,7 @@ class SqliteLedger:
         known = policies.known(version)
         return known if known is not None else await self.read(lambda tx: policies.policy_of(tx, version))
 
-    # What only a file can do.
+    # SQLite-specific maintenance.
 
     def check_structure(self) -> list[str]:
         return self.read_sync(damage)
@@ -348,7 +348,7 @@ class SqliteLedger:
 
         done = self.transact_sync(repair, "clock")
         if self.read_sync(lambda tx: tx.rows(sql("clock_read"))[0][0]) < was:
-            self.clock.forget()  # a reader may have looked at the old time before the commit
+            self.clock.forget()  # a reader may have observed the old time before the commit
         return done
 
 
@@ -357,7 +357,7 @@ def _extending(worker: int, leases: Sequence[tuple[int, int]], lease_us: int, tx
 
 
 def _taking(order: Order[R], rejected: Mapping[str, int]) -> AnyOperation[R]:
-    """An order as one transaction's operation."""
+    """Wrap an enqueue or publish request as a write operation."""
 
     def operation(tx: Tx, now: int) -> Any:
         enqueue.count_rejections(tx, rejected)

@@ -1,4 +1,4 @@
-"""Migrations of the SQLite file: everything in one transaction, under the file's write lock."""
+"""SQLite schema migrations, applied in one transaction under the write lock."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ PACKAGE: Final = "redrive.ledger.sqlite"
 
 
 def migrations() -> tuple[Migration, ...]:
-    """Every step this release knows, in order."""
+    """Return this release's migrations in order."""
     return rules.load(PACKAGE)
 
 
 def statements(text: str) -> Iterator[str]:
-    """The complete statements of a file (a trigger's inner semicolons do not end one)."""
+    """Split a SQL script into statements, keeping trigger bodies intact."""
     pending = ""
     for line in text.splitlines():
         if not pending and (not line.strip() or line.startswith("--")):
@@ -40,14 +40,13 @@ def statements(text: str) -> Iterator[str]:
 def apply(
     conn: sqlite3.Connection, path: Path, now: int, environment: str, *, finish: bool = False, force: bool = False
 ) -> list[Migration]:
-    """Bring the ledger to this release's schema; returns the steps applied. Safe to run at any time, by many.
+    """Apply pending migrations in one transaction and return them. Idempotent and safe to run concurrently.
 
-    A new file becomes a ledger of ``environment``. Steps of the second phase wait for ``finish``, which raises
-    :class:`~redrive.errors.Conflict` while workers of an older release are live, unless ``force`` is given.
-    Everything happens in one transaction: a failure leaves the ledger as it was.
+    A new ledger is assigned to ``environment``. Breaking migrations require ``finish``, and raise
+    :class:`~redrive.errors.Conflict` while workers of an older release are running, unless ``force`` is set.
     """
     with translated(path):
-        # One look at the file: between two, somebody else may have made the ledger.
+        # Use one snapshot: another process may create the ledger between these reads.
         conn.execute("BEGIN")
         try:
             todo, _ = _lacking(conn, path, finish=finish)
@@ -85,7 +84,7 @@ def apply(
 def script(
     conn: sqlite3.Connection, path: Path, now: int, environment: str, *, finish: bool = False, force: bool = False
 ) -> str:
-    """The SQL that :func:`apply` would run, for a person to read or to run instead; empty when nothing is pending."""
+    """Return the SQL that :func:`apply` would run, or an empty string if nothing is pending."""
     version = identify(conn, path)
     if version:
         check_environment(conn, path, environment)
@@ -111,7 +110,7 @@ def script(
 
 
 def pending(conn: sqlite3.Connection, path: Path, *, finish: bool = False) -> Pending:
-    """What the ledger lacks of this release's schema. Raises as :func:`check` for none, and for one that is too new."""
+    """Return the pending migrations. Raise as :func:`check` does if the file is not a ledger or is too new."""
     _check_there(conn, path, identify(conn, path))
     return _lacking(conn, path, finish=finish)
 
@@ -123,7 +122,7 @@ def _lacking(conn: sqlite3.Connection, path: Path, *, finish: bool) -> Pending:
 
 
 def check(conn: sqlite3.Connection, path: Path) -> None:
-    """Raise :class:`NotALedger` or :class:`LedgerVersion` unless this release can work on the file as it is."""
+    """Raise :class:`NotALedger` or :class:`LedgerVersion` unless this release can use the file without migrating."""
     version = identify(conn, path)
     _check_there(conn, path, version)
     rules.check_usable(migrations(), version, str(path))
@@ -131,7 +130,7 @@ def check(conn: sqlite3.Connection, path: Path) -> None:
 
 
 def check_environment(conn: sqlite3.Connection, path: Path, environment: str) -> None:
-    """Raise :class:`EnvironmentMismatch` unless the ledger is stamped with ``environment``."""
+    """Raise :class:`EnvironmentMismatch` unless the ledger belongs to ``environment``."""
     with translated(path):
         row = conn.execute(sql("environment")).fetchone()
     rules.check_environment(None if row is None else row[0], environment, str(path))
@@ -148,7 +147,7 @@ def _check_there(conn: sqlite3.Connection, path: Path, version: int) -> None:
 
 
 def _marks(conn: sqlite3.Connection, version: int, todo: Sequence[Migration]) -> list[str]:
-    """What marks a file as redrive's own, for earlier releases too. An application's marks are its own affair."""
+    """Return the PRAGMAs by which earlier releases recognize a ledger, or none if an application owns the file."""
     (application,) = conn.execute("PRAGMA application_id").fetchone()
     (marked,) = conn.execute("PRAGMA user_version").fetchone()
     new = application == 0 and marked == 0 and not conn.execute(sql("schema_names")).fetchall()
@@ -158,7 +157,7 @@ def _marks(conn: sqlite3.Connection, version: int, todo: Sequence[Migration]) ->
 
 
 def _check_names(conn: sqlite3.Connection, path: Path, todo: Sequence[Migration]) -> None:
-    """Raise :class:`Conflict` if the application has a table, or whatever else, by a name that ``todo`` needs."""
+    """Raise :class:`Conflict` if an application's schema object has a name that the ``todo`` migrations need."""
     there = conn.execute(sql("schema_names")).fetchall()
     if not there or not todo:
         return
@@ -173,7 +172,7 @@ def _check_names(conn: sqlite3.Connection, path: Path, todo: Sequence[Migration]
 
 
 def names(version: int) -> set[str]:
-    """Everything that a ledger of a schema version consists of, in lower case: tables, indexes, triggers."""
+    """Return the lowercase names of all tables, indexes and triggers in a schema version."""
     if version == 0:
         return set()
     with closing(sqlite3.connect(":memory:", isolation_level=None)) as conn:

@@ -1,4 +1,4 @@
-"""Giving and keeping leases: charge, fence and lease in one statement. Each function is one transaction's body."""
+"""Granting and extending leases. One statement counts the attempt, increments the fencing token and sets the lease."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
 
 IDLE_SEEN_US: Final = 15_000_000
-"""A worker that holds nothing says that it lives no more often than this: each time costs a commit."""
+"""Minimum interval between an idle worker's heartbeat writes, each of which costs a commit."""
 
 
 def reserve(
@@ -29,7 +29,7 @@ def reserve(
     solo: bool,
     without: Sequence[tuple[str, str]] = (),
 ) -> Claimed:
-    """Charge and lease up to so many due deliveries: routes in the order given, and fairly inside each."""
+    """Lease up to ``wants`` due deliveries, serving routes in the given order and tenants fairly within each route."""
     while True:
         choice = Choice(tx, now, turns, wants.fresh if solo else sum(wants), without)
         if solo:
@@ -39,7 +39,7 @@ def reserve(
         try:
             found = list(_rows(tx, choice.seqs)) if choice.seqs else []
             break
-        except sqlite3.DataError:  # together their payloads are more than one value can hold
+        except sqlite3.DataError:  # the combined payloads exceed SQLite's maximum value size
             if len(choice.seqs) == 1:
                 raise
             wants = Wants((len(choice.seqs) + 1) // 2)
@@ -70,22 +70,22 @@ def reserve(
 
 
 def _rows(tx: RawTx, seqs: Sequence[int]) -> Iterator[tuple[list[Any], bytes]]:
-    """Rows of ``reserve_select``, each with its payload."""
+    """Yield each row of ``reserve_select`` with its payload."""
     tx.conn.text_factory = bytes
     try:
         table, payloads = tx.rows(sql("reserve_select"), (json.dumps(seqs),))[0]
     finally:
         tx.conn.text_factory = str
     end = 0
-    # A damaged row must not keep the others from being claimed: text that is not UTF-8 is read as well as it can be,
-    # and a payload that is gone is handed over empty, so that its hash sends it to quarantine.
+    # A corrupt row must not block the rest of the claim. Invalid UTF-8 is replaced, and a missing payload is returned
+    # empty so that the hash check quarantines it.
     for row in json.loads(table.decode("utf-8", "replace")):
         begin, end = end, end + (row[15] or 0)
         yield row, (payloads or b"")[begin:end]
 
 
 def _lease(row: list[Any], payload: bytes, started_at: int, until: int) -> Lease:
-    """One row of ``reserve_select`` as the lease it has become."""
+    """Build a lease from a row of ``reserve_select``."""
     blob = bytes.fromhex
     return Lease._make(
         (
@@ -106,7 +106,7 @@ def _lease(row: list[Any], payload: bytes, started_at: int, until: int) -> Lease
 
 
 def extend(tx: RawTx, now: int, worker: int, leases: Collection[tuple[int, int]], lease_us: int) -> set[int]:
-    """Extend leases that are still held; returns the seqs that are not."""
+    """Extend the leases that the worker still holds, and return the seqs of those it has lost."""
     statement, until = sql("extend"), now + lease_us
     lost = {seq for seq, fence in leases if not tx.rows(statement, (seq, fence, worker, until, now))}
     tx.run(sql("worker_seen"), (worker, now, now if leases else now - IDLE_SEEN_US))

@@ -1,8 +1,7 @@
-"""The ledger's fixed statements on SQLite.
+"""Named SQL statements for SQLite.
 
-The texts number their parameters (``?1``), so that one can be used twice and each can be explained. Python's sqlite3
-takes a sequence for nameless parameters only (3.14 refuses it for numbered ones), so the numbers are taken out here,
-and :func:`arranged` puts the values in the order of the question marks.
+The SQL files use numbered parameters (``?1``), which can be reused and documented. Python 3.14's sqlite3 accepts a
+sequence only for anonymous parameters, so the numbers are stripped here and :func:`arranged` reorders the values.
 """
 
 from __future__ import annotations
@@ -18,19 +17,19 @@ _NUMBERED: Final = re.compile(r"\?(\d+)")
 
 
 class Statement(str):
-    """SQL with nameless parameters. ``order`` says which value each takes; None when they come one by one."""
+    """SQL with anonymous parameters. ``order`` maps placeholders to value indexes, or is None if they already match."""
 
     order: tuple[int, ...] | None
 
 
 @cache
 def sql(name: str) -> Statement:
-    """The statement called ``name``, without its comments."""
+    """Return the statement called ``name``, without comments."""
     return numbered(texts("sqlite")[name])
 
 
 def numbered(text: str) -> Statement:
-    """A statement whose parameters are numbered, made ready for :func:`arranged`."""
+    """Convert SQL with numbered parameters to a :class:`Statement`."""
     text = bare(text)
     order = tuple(int(number) - 1 for number in _NUMBERED.findall(text))
     statement = Statement(_NUMBERED.sub("?", text))
@@ -39,11 +38,11 @@ def numbered(text: str) -> Statement:
 
 
 def arranged(statement: str, params: Sequence[Any]) -> Sequence[Any]:
-    """``params`` as the statement's question marks want them."""
+    """Reorder ``params`` to match the statement's placeholders."""
     order = getattr(statement, "order", None)
     return params if order is None else [params[index] for index in order]
 
 
 def text_of(statement: str) -> str:
-    """SQLite's text of a statement that is given by its name; any other text as it is."""
+    """Resolve a named statement to its SQL. Return literal SQL unchanged."""
     return sql(statement) if type(statement) is Named else statement

@@ -1,4 +1,4 @@
-"""What SQLite itself finds damaged in a ledger."""
+"""SQLite's built-in corruption check."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from redrive.ledger.tx import Tx
 
 
 def damage(tx: Tx) -> list[str]:
-    """A line for each fault in how the ledger is stored; none if all is well. It is read as a whole.
+    """Read the whole ledger and return one message per storage error.
 
-    Tables that an application keeps in the same file are left out. To check them may take functions and collations that
-    only the application has, and a row that breaks a rule of theirs is no damage.
+    Application tables in the same file are skipped. They may need functions or collations that only the application
+    defines, and their constraint violations are not ledger corruption.
     """
     there = [name for kind, name in tx.rows(sql("schema_names")) if kind == "table"]
     known = migrate.names(migrate.migrations()[-1].version)

@@ -1,4 +1,4 @@
-"""The SQLite ledger's transactions, over the writer's connection or over the caller's own."""
+"""Transaction adapters for the SQLite ledger's connections and the application's."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class _Savepoint(Undo):
 
 
 class SqliteTx:
-    """What every transaction on SQLite shares; the rest is how its driver executes."""
+    """Base class for SQLite transactions. Subclasses execute statements through a specific driver."""
 
     __slots__ = ()
     dialect: Final[Literal["sqlite"]] = "sqlite"
@@ -52,7 +52,7 @@ class SqliteTx:
 
     @contextmanager
     def savepoint(self) -> Iterator[Undo]:
-        """Savepoints of one name nest: the innermost one is meant."""
+        """Open a savepoint. Nested savepoints can share a name, which refers to the innermost one."""
         told = len(self.after_commit)
         self.run(f"SAVEPOINT {_SAVEPOINT}")
         try:
@@ -66,11 +66,11 @@ class SqliteTx:
         self.run(f"RELEASE {_SAVEPOINT}")
 
     def alive(self) -> bool:
-        """Whether the transaction is still open."""
+        """Return whether the transaction is still open."""
         return True
 
     def refused(self, exc: Exception) -> bool:
-        original = getattr(exc, "orig", exc)  # SQLAlchemy's wrapping
+        original = getattr(exc, "orig", exc)  # unwrap a SQLAlchemy error
         return isinstance(original, sqlite3.IntegrityError)
 
 
@@ -106,7 +106,7 @@ class RawTx(SqliteTx):
 
 
 class CursorTx(SqliteTx):
-    """A caller's standard library connection, whatever row factory it has."""
+    """A transaction on the application's ``sqlite3`` connection that ignores its row factory."""
 
     __slots__ = ("conn",)
 

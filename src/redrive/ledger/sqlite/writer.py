@@ -1,8 +1,7 @@
-"""The one writer of a process: a thread, a queue, and group commit.
+"""The per-process SQLite writer thread, with group commit.
 
-Operations that wait while a transaction is being committed share the next one, each in its own savepoint, so
-that many small writes cost one flush and one failing operation undoes only itself. A result is handed back
-only after the commit that made it durable.
+Operations queued during a commit share the next transaction, so many small writes cost one fsync. Each runs in its own
+savepoint, so a failure rolls back only that operation. Results are returned after the commit.
 """
 
 from __future__ import annotations
@@ -39,12 +38,12 @@ Operation = Callable[[RawTx, int], T]
 
 _GROUP: Final = 64
 _TURN_S: Final = 0.1
-"""Seconds for which another process's transaction is waited for in one go: this process cannot fork meanwhile."""
+"""Seconds per wait for the write lock. Kept short because this process cannot fork during the wait."""
 _CHECKPOINT_BYTES: Final = 32 * 1024 * 1024
 _CHECKPOINT_COMMITS: Final = 32
-"""Commits after which the log's length is looked at."""
+"""Number of commits between checks of the WAL size."""
 _OFTEN_VAIN: Final = frozenset({"reserve", "extend", "reap"})
-"""What a worker does again and again. Where it has changed nothing but the clock, no commit is spent on it."""
+"""Polling operations, which are rolled back instead of committed if they changed only the clock."""
 _log = logging.getLogger("redrive.ledger")
 
 
@@ -72,30 +71,30 @@ def _deliver_all(jobs: list[_Job[Any]]) -> None:
 
 
 class Writer:
-    """Runs operations one group at a time on its own connection. Safe to use from any thread or event loop."""
+    """A thread that commits operations in groups on its own connection. Safe to use from any thread or event loop."""
 
     def __init__(self, path: Path, clock: LedgerClock) -> None:
         self._path = path
         self._clock = clock
         self._queue: queue.SimpleQueue[_Job[Any] | None] = queue.SimpleQueue()
         self._conn: sqlite3.Connection | None = None
-        """None: it is in use, or was closed for a fork."""
+        """The idle connection, or None while it is in use or closed."""
         self._thread: threading.Thread | None = None
         self._lock = threading.Lock()
         self._closed = False
         self._alarmed = False
         self._commits = 0
         self.on_commit: list[Callable[[str], None]] = []
-        """Called in the writer's thread with each committed operation's point."""
+        """Callbacks run in the writer thread with the name (``point``) of each committed operation."""
 
     def close_idle(self) -> None:
-        """Close the connection, unless a transaction is open on it. The next one opens another."""
+        """Close the connection if it is idle. The next transaction reopens it."""
         conn, self._conn = self._conn, None
         if conn is not None:
             conn.close()
 
     def begin_anew(self) -> None:
-        """In a forked child: what waits here is its parent's."""
+        """Discard the parent's queue, thread and connection in a forked child."""
         fork.leave(self._conn)
         self._conn = self._thread = None
         self._lock = threading.Lock()
@@ -107,7 +106,7 @@ class Writer:
 
         def deliver(job: _Job[T]) -> None:
             if not future.set_running_or_notify_cancel():
-                return  # nobody is waiting any more
+                return  # the caller cancelled the wait
             if job.error is not None:
                 future.set_exception(job.error)
             else:
@@ -117,11 +116,11 @@ class Writer:
         return future
 
     async def run(self, operation: Operation[T], point: str) -> T:
-        """As :meth:`submit`, for a coroutine. Cancelling the wait does not undo the operation."""
+        """Queue an operation and await its commit. Cancelling the wait does not cancel the operation."""
         return await self.start(operation, point)
 
     def start(self, operation: Operation[T], point: str) -> asyncio.Future[T]:
-        """As :meth:`submit`, for the running event loop."""
+        """Queue an operation and return a future on the running event loop."""
         loop = asyncio.get_running_loop()
         future: asyncio.Future[T] = loop.create_future()
 
@@ -145,7 +144,7 @@ class Writer:
             self._queue.put(job)
 
     def close(self) -> None:
-        """Finish what is queued, then close the connection."""
+        """Finish queued operations, then close the connection."""
         with self._lock:
             if self._closed:
                 return
@@ -174,7 +173,7 @@ class Writer:
                 try:
                     self._commit_group(jobs)
                 except Exception:
-                    # What was written is written, and whoever waits for it must hear of it.
+                    # The commit succeeded, so callers must still receive their results.
                     _log.exception("after a commit")
                 self._hand_back(jobs)
             if stop:
@@ -188,11 +187,11 @@ class Writer:
             if loop is None:
                 _deliver_all(group)
             else:
-                with contextlib.suppress(RuntimeError):  # the loop has been closed: nobody is waiting
+                with contextlib.suppress(RuntimeError):  # the caller's event loop is closed
                     loop.call_soon_threadsafe(_deliver_all, group)
 
     def _commit_group(self, jobs: list[_Job[Any]]) -> None:
-        """One transaction. Another process's is waited for in turns, between which this process may fork."""
+        """Commit jobs in one transaction. Wait for the write lock in short intervals, allowing forks in between."""
         end = time.monotonic() + connecting.BUSY_TIMEOUT_S
         after: list[Callable[[], None]] = []
         try:
@@ -212,7 +211,10 @@ class Writer:
         self._maybe_checkpoint()
 
     def _commit(self, jobs: list[_Job[Any]], after: list[Callable[[], None]], *, last: bool) -> bool:
-        """False: another process is writing. Raises instead, the last time. ``after`` gets what is to be called now."""
+        """Try to commit jobs, and append their post-commit callbacks to ``after``.
+
+        If another connection holds the write lock, return False, or raise if this is the ``last`` try.
+        """
         with self._connection() as conn:
             if not self._begin(conn, last=last):
                 return False
@@ -229,7 +231,7 @@ class Writer:
 
     @contextlib.contextmanager
     def _connection(self) -> Iterator[sqlite3.Connection]:
-        """The writer's connection; this process does not fork while it is in use."""
+        """Borrow the writer's connection, blocking forks while it is in use."""
         with GATE:
             conn, self._conn = self._conn, None
             if conn is None:
@@ -253,7 +255,7 @@ class Writer:
         return True
 
     def _run_all(self, conn: sqlite3.Connection, jobs: list[_Job[Any]]) -> tuple[RawTx, bool]:
-        """The transaction, and whether there is anything to commit."""
+        """Run the jobs. Return the transaction and whether it needs a commit."""
         tx = RawTx(conn)
         now = self._tick(conn)
         before = conn.total_changes
@@ -274,7 +276,7 @@ class Writer:
             try:
                 listener(point)
             except Exception:
-                # It is durable, and others wait for their results: a listener's fault is not theirs.
+                # A failing listener must not fail operations that are already committed.
                 _log.exception("a listener for %s failed", point)
 
     def _in_savepoint(self, conn: sqlite3.Connection, tx: RawTx, job: _Job[Any], now: int) -> None:

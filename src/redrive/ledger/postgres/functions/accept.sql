@@ -1,12 +1,18 @@
--- Accepting deliveries: accept_2, and what it calls. Whatever the ledger accepts, from Python or SQL, comes through
--- here or through publish_2 (publish.sql).
+-- Inserting deliveries. Every new delivery, from Python or SQL, goes through accept_2 or publish_2 (publish.sql).
 
--- Accept deliveries. kinds: what deliveries have in common, a JSON array of objects; kind: which of them each is (from
--- 1); calls: items of one call are accepted all or none; ids, hashes: as wide as each other, end to end; payloads: end
--- to end, with each one's end. mode: 1 this may be a repetition of a call whose answer was lost, first sent mode / 16
--- milliseconds ago; 2 wake the workers; 4, 8 wait 50 ms, 1 s at most for another transaction. decided is created,
--- duplicate, conflict or refused; nothing of a call with a conflict, or of one that is refused, is accepted, and info
--- says, in JSON, which ceiling was in its way. Never raises for these. ceilings: whether they count.
+-- Insert a batch of deliveries and return one row per item.
+--
+--   kinds        JSON array of the distinct attribute sets (handler, tenant, policy and so on)
+--   kind         each item's 1-based index into kinds
+--   calls        each item's call number; the items of one call are inserted atomically
+--   ids, hashes  concatenated fixed-width values
+--   payloads     concatenated payloads, with their end offsets in ends
+--   mode         bit flags: 1 = retry after a lost response, first sent mode / 16 milliseconds ago;
+--                2 = notify workers; 4 = lock timeout of 50 ms; 8 = lock timeout of 1 s
+--   ceilings     whether to enforce queue depth limits
+--
+-- decided is created, duplicate, conflict or refused, and none of these raises an error. A call with a conflict or a
+-- refusal inserts nothing. For a refusal, info describes the queue depth limit in JSON.
 CREATE OR REPLACE FUNCTION {schema}.accept_2(env text, kinds text, kind int[], calls int[], keys text, ids bytea,
                                              hashes bytea, payloads bytea, ends int[], policies text, path text,
                                              producer text, mode int, ceilings boolean DEFAULT true)
@@ -18,14 +24,14 @@ DECLARE
   again_us bigint := now_us - 2000000 - (mode >> 4) * 1000::bigint;
   n        int := coalesce(cardinality(kind), 0);
   wide     int := length(hashes) / nullif(n, 0);
-  dealt    bigint[];                       -- a number for each item
-  fresh    bigint[];                       -- those that were used
-  known    bigint[];                       -- of items that were there: number, or null
+  dealt    bigint[];                       -- the seq allocated to each item
+  fresh    bigint[];                       -- the seqs that were inserted
+  known    bigint[];                       -- each existing item's seq, or null
   verdicts text[];
-  refused  int[] := '{}';                  -- calls with a conflict, or over a ceiling
+  refused  int[] := '{}';                  -- calls with a conflict or over a queue depth limit
   opposed  int[] := '{}';                  -- items in conflict
-  turned   int[] := '{}';                  -- calls over a ceiling ...
-  whys     text[] := '{}';                 -- ... and over which
+  turned   int[] := '{}';                  -- calls over a queue depth limit
+  whys     text[] := '{}';                 -- the limit that each of those calls exceeded
   over     record;
   flagged  bigint := 0;
 BEGIN
@@ -65,10 +71,10 @@ BEGIN
         RETURNING identity.seq
       ), due AS MATERIALIZED (
         SELECT i.*, k.*, coalesce(k.due, now_us + coalesce(k.delay, 0)) AS available_at,
-               -- Waiting for its hour is not ageing: the age budget runs from the moment the work is due.
+               -- max_age counts from the due time, so a scheduled delay does not use it up.
                greatest(coalesce(k.due, now_us + coalesce(k.delay, 0)), now_us) + k.max_age AS deadline_at
         FROM item i JOIN k ON k.ordinality = i.kind
-        WHERE (i.seq IN (SELECT new.seq FROM new)) IS TRUE  -- by a hash: see publish_2
+        WHERE (i.seq IN (SELECT new.seq FROM new)) IS TRUE  -- forces a hash lookup: see publish_2
         ORDER BY i.seq
       ), fact AS (
         INSERT INTO {schema}.delivery (seq, policy_version, deadline_at, first_queued_at, first_due_at, max_attempts,
@@ -87,7 +93,7 @@ BEGIN
       )
       SELECT array_agg(i.seq ORDER BY i.o), (SELECT array_agg(new.seq) FROM new) INTO dealt, fresh FROM item i;
       IF coalesce(cardinality(fresh), 0) < n THEN
-        -- Some were there. Another statement, so that it sees what was committed while the insert waited.
+        -- Some IDs already exist. A new statement sees the rows that were committed while the insert waited.
         fresh := coalesce(fresh, '{}');
         SELECT array_agg(CASE WHEN x.purged_at IS NULL THEN x.seq END ORDER BY i.o),
                array_agg(CASE WHEN i.o = ANY (opposed) OR (x.payload_hash <> substr(hashes, wide * (i.o::int - 1) + 1, wide)
@@ -99,7 +105,7 @@ BEGIN
         INTO known, verdicts
         FROM unnest(dealt) WITH ORDINALITY i (seq, o)
         LEFT JOIN {schema}.known_identities_1(ids) x ON x.o = i.o;
-        -- gone: retention took the row that was in the way.
+        -- gone: ledger retention has since deleted the existing row, so retry the insert.
         IF EXISTS (SELECT 1 FROM unnest(verdicts, calls) v (decided, call)
                    WHERE v.decided = 'gone' OR (v.decided = 'conflict' AND v.call <> ALL (refused))) THEN
           opposed := ARRAY(SELECT v.o FROM unnest(verdicts) WITH ORDINALITY v (decided, o) WHERE v.decided = 'conflict');
@@ -121,7 +127,7 @@ BEGIN
         IF over.calls IS NOT NULL THEN
           turned := turned || over.calls;
           whys := whys || over.whys;
-          -- The same work once more in a later call: it would be new without this one, and refused in its turn.
+          -- Also reject later calls with the same IDs: after the rollback they would be new and exceed the same limit.
           FOR over IN SELECT * FROM {schema}.alike_1(ids, dealt, fresh, calls, turned) LOOP
             turned := turned || over.call;
             whys := whys || whys[over.like_at];
@@ -136,13 +142,13 @@ BEGIN
       END IF;
       EXIT;
     EXCEPTION WHEN SQLSTATE 'RD001' THEN
-      NULL;  -- undone; again, without the calls that are refused
+      NULL;  -- rolled back; retry without the rejected calls
     END;
   END LOOP;
   IF mode & 2 = 2 THEN
     PERFORM pg_notify('{schema}', '');
   END IF;
-  -- In a caller's transaction the library counts, since that may be rolled back.
+  -- The application's transaction may roll back, so the Python library counts its rejections instead.
   IF turned <> '{}' AND path <> 'connection' THEN
     PERFORM {schema}.count_rejections_1('too_much_waiting', cardinality(turned));
   END IF;
@@ -169,8 +175,8 @@ BEGIN
 END
 $$;
 
--- Looks at what was there already. Off the common way, and planned anew at each call: a plan made while a table was
--- small reads all of it later.
+-- Look up existing delivery IDs. This is off the hot path and is replanned on each call, because a plan cached while
+-- the table was small would later scan all of it.
 CREATE OR REPLACE FUNCTION {schema}.known_identities_1(ids bytea)
 RETURNS TABLE (o int, seq bigint, first_seen bigint, purged_at bigint, payload_hash bytea) LANGUAGE plpgsql
 SET enable_seqscan = off SET plan_cache_mode = force_custom_plan SET jit = off AS $$
@@ -182,7 +188,7 @@ BEGIN
 END
 $$;
 
--- Repeated enqueues: listed singly up to 8 for a delivery, and counted, each session in its own row.
+-- Record duplicate and conflicting enqueues: the first 8 per delivery individually, and all in per-session counters.
 CREATE OR REPLACE FUNCTION {schema}.note_repeats_1(of_seqs bigint[], how text[], now_us bigint, path text,
                                                    producer text)
 RETURNS void LANGUAGE plpgsql
@@ -200,14 +206,13 @@ BEGIN
   FROM unnest(of_seqs, how) u (seq, decided) GROUP BY u.seq ORDER BY u.seq
   ON CONFLICT (seq, session)
   DO UPDATE SET duplicates = c.duplicates + excluded.duplicates, conflicts = c.conflicts + excluded.conflicts;
-  -- And in all, since those go with their deliveries.
+  -- Keep totals too, because per-delivery counters are deleted with the delivery.
   PERFORM {schema}.count_rejections_1('repeat_' || u.decided, count(*))
   FROM unnest(how) u (decided) GROUP BY u.decided ORDER BY u.decided;
 END
 $$;
 
--- env: the environment that is meant, alone or with the time at which the very ledger that is meant was made:
--- name@time.
+-- Raise unless the ledger matches env: an environment name, or name@creation_time to identify one specific ledger.
 CREATE OR REPLACE FUNCTION {schema}.check_environment(env text) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   known {schema}.ledger;

@@ -1,18 +1,22 @@
--- Ceilings on what may wait. accept_2 and publish_2 ask here about what they have just inserted.
+-- Queue depth limits. accept_2 and publish_2 check them after inserting.
 
--- With the owner's rights, like the next: what a producer's role may do needs no gates, and they tell no secrets.
--- This one names nothing that a search path could lead elsewhere: each setting would cost a fifth of the look.
+-- Return whether any queue depth limit is set. This and admit_1 are SECURITY DEFINER so that producers need no access
+-- to the gate table, which contains no secrets. No name here depends on search_path, so it is not set: each SET clause
+-- would add a fifth to the cost of the call.
 CREATE OR REPLACE FUNCTION {schema}.ceilings_1() RETURNS boolean LANGUAGE plpgsql STABLE SECURITY DEFINER AS $$
 BEGIN
   RETURN EXISTS (SELECT 1 FROM {schema}.gate g WHERE g.max_waiting IS NOT NULL);
 END
 $$;
 
--- What ceilings say to deliveries that were inserted a moment ago, each by its number and its call. A row for each call
--- that is to be refused, with what is in its way; and one for each delivery to be flagged. Calls in their order: one
--- that does not fit leaves the room to the next. called is what people call the gate. room_us is when to try again,
--- null: it will never fit; opens_at until when nothing starts there, since it is paused or blocked; measured whether
--- room is expected by then, by what workers did lately.
+-- Check newly inserted deliveries, given by seq and call number, against the queue depth limits. Return one row for
+-- each call to reject and one for each delivery to flag. Calls are checked in order, and a rejected call uses no
+-- capacity.
+--
+--   called    display name of the handler, destination or tenant
+--   room_us   microseconds to wait before retrying, or null if the call can never fit
+--   opens_at  end of a pause or block on the queue
+--   measured  whether room_us is estimated from recent throughput
 CREATE OR REPLACE FUNCTION {schema}.admit_1(of_seqs bigint[], of_calls int[], now_us bigint)
 RETURNS TABLE (call int, seq bigint, kind int, name text, ceiling bigint, waiting bigint, needed bigint, room_us bigint,
                called text, opens_at bigint, measured boolean)
@@ -20,10 +24,10 @@ LANGUAGE plpgsql STABLE SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off AS $$
 #variable_conflict use_column
 DECLARE
-  line   record;                           -- what one ceiling counts: of one handler, flow or tenant
+  line   record;                           -- the queue that a limit applies to: a handler, flow or tenant
   asks   record;
-  before bigint;                           -- that waited there before these
-  left_at bigint[] := '{}';                -- for each line that refuses: how much room is left
+  before bigint;                           -- queue depth before this batch
+  left_at bigint[] := '{}';                -- remaining capacity of each queue that rejects when full
   lines  jsonb[] := '{}';
   wants  jsonb := '[]';
   full_at int;
@@ -104,7 +108,7 @@ BEGIN
                                       needed - left_at[full_at], now_us);
         measured := room_us IS NOT NULL;
       END IF;
-      -- Where nobody knows: once every worker has looked for work again.
+      -- Without an estimate, allow time for every worker to poll again.
       room_us := coalesce(room_us, 5000000);
       IF closed > now_us AND closed < forever THEN
         opens_at := closed;
@@ -117,9 +121,8 @@ BEGIN
 END
 $$;
 
--- How much waits, due, asleep and held alike, and most at most: of these routes (null: of all); of these shares of
--- them; of these flows of those. In each look the last column that is known is given as a range to order by, which pins
--- the index whatever the statistics say.
+-- Count waiting deliveries (due, scheduled or held), stopping at most. Each null filter matches everything. The last
+-- known column is written as a range and used in ORDER BY, which forces the right index regardless of statistics.
 CREATE OR REPLACE FUNCTION {schema}.waiting_1(of_routes bigint[], of_shares bigint[], of_flows bigint[], most bigint)
 RETURNS bigint LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off SET enable_incremental_sort = off
@@ -189,8 +192,8 @@ BEGIN
 END
 $$;
 
--- Microseconds until so many have left, by what workers did in the last minutes: for a tenant by what they did of his,
--- else by all; an hour at most. Null: nothing is known.
+-- Estimate the microseconds needed to process `leaving` deliveries, capped at an hour, from the recent throughput of
+-- the tenant (or of all tenants if of_tenant is null). Return null if there is no recent throughput.
 CREATE OR REPLACE FUNCTION {schema}.room_in_1(of_tenant text, leaving bigint, now_us bigint)
 RETURNS bigint LANGUAGE plpgsql STABLE
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off AS $$
@@ -209,12 +212,12 @@ BEGIN
 END
 $$;
 
--- What people call the handler, destination or tenant of a gate.
+-- Return the display name of a handler, destination or tenant.
 CREATE OR REPLACE FUNCTION {schema}.called_1(of_kind int, of_name text) RETURNS text LANGUAGE sql STABLE AS $$
   SELECT coalesce((SELECT d.name FROM {schema}.destination d WHERE of_kind = 2 AND d.destination_id = of_name), of_name)
 $$;
 
--- What a producer is told, as JSON.
+-- Describe a rejection to the producer, as JSON.
 CREATE OR REPLACE FUNCTION {schema}.refusal_1(kind int, name text, ceiling bigint, waiting bigint, needed bigint,
                                               room_us bigint, called text, opens_at bigint, measured boolean)
 RETURNS text LANGUAGE sql IMMUTABLE AS $$
@@ -222,7 +225,7 @@ RETURNS text LANGUAGE sql IMMUTABLE AS $$
                            'room_us', room_us, 'called', called, 'opens_at', opens_at, 'measured', measured)::text
 $$;
 
--- Why a delivery was flagged, for its timeline.
+-- Build the timeline entry for a delivery accepted over a queue depth limit.
 CREATE OR REPLACE FUNCTION {schema}.flag_reason_1(kind int, called text, ceiling bigint, waiting bigint)
 RETURNS text LANGUAGE sql IMMUTABLE AS $$
   SELECT CASE kind WHEN 1 THEN 'handler ' WHEN 2 THEN 'destination ' ELSE 'tenant ' END || called || ': ' ||
@@ -230,7 +233,7 @@ RETURNS text LANGUAGE sql IMMUTABLE AS $$
          ceiling || ' may'
 $$;
 
--- Calls that hold what a call that is to be refused has just inserted: each, and where in turned that one is.
+-- Find calls that share a new delivery ID with a rejected call. like_at is the rejected call's index in turned.
 CREATE OR REPLACE FUNCTION {schema}.alike_1(ids bytea, dealt bigint[], fresh bigint[], calls int[], turned int[])
 RETURNS TABLE (call int, like_at int) LANGUAGE sql STABLE AS $$
   SELECT calls[b.o], min(array_position(turned, calls[a.o]))

@@ -1,24 +1,24 @@
--- What the steps of the schema call. Installed before them; all other functions are installed after them.
+-- Functions that migrations depend on. These are installed before the migrations, and all others after them.
 
--- Functions may name what is made later: tables, and each other.
+-- Function bodies may refer to tables and functions that do not exist yet.
 SET LOCAL check_function_bodies = off;
 
--- Ledger time: the database's clock, not the transaction's start. Tests give theirs in the setting redrive.now.
--- Write it (SELECT clock_us()): a volatile call in a comparison cannot bound an index scan.
+-- Return ledger time: the server's current time, not the transaction's start. Tests override it with redrive.now.
+-- In comparisons, write (SELECT clock_us()), because a volatile call cannot bound an index scan.
 CREATE OR REPLACE FUNCTION {schema}.clock_us() RETURNS bigint LANGUAGE sql VOLATILE PARALLEL SAFE AS $$
   SELECT coalesce(nullif(current_setting('redrive.now', true), '')::bigint,
                   (extract(epoch FROM clock_timestamp()) * 1000000)::bigint)
 $$;
 
--- For triggers that refuse an illegal change; their argument says what it is.
+-- Reject a forbidden change. The trigger's argument is the error message.
 CREATE OR REPLACE FUNCTION {schema}.refuse() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
   RAISE EXCEPTION 'redrive: %', TG_ARGV[0] USING ERRCODE = 'check_violation';
 END
 $$;
 
--- There is no history to list a repeat in once the delivery is gone. The lock keeps the delivery until the repeat is
--- committed; where retention holds the row already, the repeat is left out. Neither waits for the other.
+-- Record a duplicate enqueue only if its delivery still exists, and lock the delivery against deletion until commit. If
+-- ledger retention has already locked the row, skip the record, so that neither transaction waits.
 CREATE OR REPLACE FUNCTION {schema}.keep_repeated() RETURNS trigger LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 BEGIN
@@ -30,7 +30,7 @@ BEGIN
 END
 $$;
 
--- Items are added to a redrive while it is being frozen, and never after.
+-- Allow items to be added to a replay only while its plan is being created.
 CREATE OR REPLACE FUNCTION {schema}.redrive_is_frozen() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
   IF EXISTS (SELECT 1 FROM added a JOIN {schema}.redrive r ON r.redrive = a.redrive WHERE r.state <> 'freezing') THEN

@@ -1,9 +1,9 @@
--- Canonical JSON: what domain/payload.py writes for an equal value, so that hashes agree: keys by code point, no white
--- space, strings escaped no more than they must be, floats as Python prints them. The type is json, since jsonb has no
--- U+0000 and does not tell 1 from 1.0 as Python does.
+-- Canonical JSON, byte-identical to domain/payload.py so that hashes match: keys sorted by code point, no whitespace,
+-- minimal escaping, and floats formatted as in Python. The type is json, because jsonb cannot store U+0000 and does not
+-- distinguish 1 from 1.0 as Python does.
 
--- A number with a fraction or an exponent: the shortest digits that read back as the same double. PostgreSQL's own are
--- not always the shortest: it never prints a decimal that is exactly half way between two doubles, such as 1e23.
+-- Format a float with the fewest digits that round-trip to the same double. PostgreSQL's output is sometimes longer,
+-- because it never prints a decimal exactly halfway between two doubles, such as 1e23.
 CREATE OR REPLACE FUNCTION {schema}.canonical_float(token text, what text) RETURNS text LANGUAGE plpgsql
 SET extra_float_digits = 1 AS $$
 DECLARE
@@ -12,12 +12,12 @@ DECLARE
   shown  text;
   digits text;
   power  numeric;
-  shift  integer;                          -- the number is 0.digits times ten to this
+  shift  integer;                          -- the number equals 0.digits * 10^shift
 BEGIN
   BEGIN
     number := abs(token::float8);
   EXCEPTION WHEN numeric_value_out_of_range THEN
-    -- Zero or beyond all doubles, by the place of the first digit that counts.
+    -- Distinguish underflow from overflow by the position of the first significant digit.
     SELECT ltrim(m[1], '0'), coalesce(m[2], ''), coalesce(m[3], '0')::numeric INTO shown, digits, power
     FROM regexp_match(token, '^-?([0-9]+)(?:[.]([0-9]+))?(?:[eE]([-+]?[0-9]+))?$') AS m;
     IF power + (CASE shown WHEN '' THEN length(ltrim(digits, '0')) - length(digits) ELSE length(shown) END) < 0 THEN
@@ -29,7 +29,7 @@ BEGIN
     RETURN sign || '0.0';
   END IF;
   shown := number::text;
-  -- From 1e40 on, no 17 digits are half way: five to the power that they would need does not fit into a double.
+  -- From 1e40 up, no 17-digit decimal is exactly halfway: the required power of five does not fit in a double.
   IF number < 1e40 AND length(ltrim(translate(split_part(shown, 'e', 1), '.', ''), '0')) > 15 THEN
     IF number::numeric::float8 = number THEN    -- the cast to numeric keeps 15 digits
       shown := number::numeric::text;
@@ -61,7 +61,8 @@ BEGIN
 END
 $$;
 
--- One value, within depth others. hidden stands for U+0000, which text cannot hold. unique_keys: refuse a repeated key.
+-- Canonicalize one value at the given nesting depth. hidden is the placeholder for U+0000, which text cannot store.
+-- unique_keys rejects duplicate keys.
 CREATE OR REPLACE FUNCTION {schema}.canonical_value(value json, depth integer, hidden text, unique_keys boolean,
                                                     what text)
 RETURNS text LANGUAGE plpgsql AS $$
@@ -81,7 +82,7 @@ BEGIN
       IF depth >= 64 THEN
         PERFORM {schema}.bad_input(what || ' is nested deeper than 64 levels', 'flatten it, or send a reference to it');
       END IF;
-      -- The plain values are written here: a call for each would be most of the work.
+      -- Handle simple scalars inline, because a function call for each would dominate the cost.
       IF left(token, 1) = '[' THEN
         SELECT string_agg(CASE WHEN strpos(v, slash) = 0 AND v ~ '^("|t|f|n|[1-9][0-9]{0,99}$)' THEN v
                                ELSE {schema}.canonical_value(v::json, depth + 1, hidden, unique_keys, what) END,
@@ -116,8 +117,8 @@ BEGIN
 END
 $$;
 
--- The text with each U+0000 escape replaced by what stands for it, and that; json functions refuse such escapes.
--- The stand-in is the text's own SHA-256, which the text cannot hold.
+-- Replace U+0000 escapes, which the json functions reject, with a placeholder. Return the result and the placeholder.
+-- The placeholder is the text's own SHA-256, so it cannot occur in the text.
 CREATE OR REPLACE FUNCTION {schema}.without_nul(value json, what text, OUT safe json, OUT hidden text)
 LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE

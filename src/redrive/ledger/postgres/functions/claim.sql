@@ -1,17 +1,27 @@
--- The claim: how a worker gets work, fairly and within every limit. Its parts are in claim_turns.sql and
--- claim_gates.sql; lease.sql charges and leases. Plans must not depend on statistics (a table analysed while it was empty
--- is scanned whole a minute later): the planner's settings are in the function, and what orders by a column that a range
--- pins to one value has one index to read from.
+-- Claiming deliveries fairly and within all limits. Helpers are in claim_turns.sql, claim_gates.sql and lease.sql.
+--
+-- A route is a handler version, a share is a tenant, and a flow is the queue for one route, destination and tenant. A
+-- lane is first attempts (0), retries (1) or replays (2). A gate is a limit scope.
+--
+-- Query plans must not depend on statistics, or a table analyzed while empty would be fully scanned a minute later. The
+-- function therefore fixes the planner settings, and forces an index by ordering on a column written as a single-value
+-- range.
 
--- Charge and lease up to fresh + retries + redrives due deliveries. Retries and redrives have their numbers first, and
--- what one kind has not, the others get. Routes in the order given. Between tenants (share) round robin by a loose scan
--- of delivery_state_fair, weighted; inside a tenant round robin between its flows; inside a flow by priority and age.
--- at_*: where the last claim of this worker ended: for a route and lane the share, and how much of its turn is left.
--- flow_*: for a tenant of several flows, by route # lane, the last flow that was served. low_*: flows in which there is
--- nothing to find before a place (priority << 56 | available_at), as far as the worker knows: a snapshot that somebody
--- holds keeps dead index entries. since: the latest started_at that this worker has seen. lost: its last answer may not
--- have arrived, so leases it began after since come first. solo: what must be attempted alone, and nothing else.
--- The last row is no delivery: its info says, in JSON, what the claim has learned.
+-- Lease up to fresh + retries + redrives due deliveries and count an attempt for each.
+--
+-- Retries and replays get their quotas first, and unused quota goes to the other lanes. Routes are served in the given
+-- order, tenants by weighted round robin (a loose scan of delivery_state_fair), a tenant's flows by round robin, and a
+-- flow's deliveries by priority and age.
+--
+--   at_*    per route and lane, the tenant served last and its unused quota
+--   flow_*  per route # lane and tenant with several flows, the flow served last
+--   low_*   per flow, the index position (priority << 56 | available_at) at which to resume;
+--           this skips dead index entries retained by long-running snapshots
+--   since   the latest started_at that this worker has seen
+--   lost    the last response may have been lost, so first return any leases started after since
+--   solo    claim only deliveries that must run in an isolated process
+--
+-- The last row is not a delivery. Its info column holds the new cursors and throttling status as JSON.
 CREATE OR REPLACE FUNCTION {schema}.reserve_2(by_worker int, of_routes bigint[], fresh int, retries int, redrives int,
                                               lease_us bigint, since bigint, lost boolean, solo boolean,
                                               at_routes bigint[], at_lanes int[], at_shares bigint[], at_left int[],
@@ -27,7 +37,7 @@ SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SE
 SET enable_sort = off SET jit = off SET lock_timeout = '5s' AS $$
 #variable_conflict use_column
 DECLARE
-  spread  int;                             -- shares, or flows of one share, in one step
+  spread  int;                             -- tenants, or flows of one tenant, examined per step
   now_us  bigint;
   began   bigint;
   waited  bigint := 0;
@@ -35,38 +45,38 @@ DECLARE
   want    int := fresh + retries + redrives;
   total   int := 0;
   hops    int := 0;
-  far     int;                             -- so many flows are looked at
+  far     int;                             -- maximum number of flows to examine
   gated   boolean;
   limited boolean;
-  cut     boolean := false;                -- the look ended before it came full circle
-  open_at bigint := 9223372036854775807;   -- when what is closed now may open
-  closed  boolean := false;                -- something was
-  full_up boolean := false;                -- a limit on concurrency was in the way
+  cut     boolean := false;                -- the search stopped before visiting every flow
+  open_at bigint := 9223372036854775807;   -- when blocked work may become available
+  closed  boolean := false;                -- some work was blocked or throttled
+  full_up boolean := false;                -- a scope with a concurrency limit throttled some work
   of_route bigint; of_lane int; mine int; left_over int; quantum int; turn int; n int;
   first_share bigint; from_share bigint; around boolean; circle boolean; step int; taken int; whole int; at bigint;
   shares  bigint[];
-  -- the candidates of one step, flow by flow
+  -- The current step's candidate flows, as parallel arrays.
   f_share bigint[]; f_flow bigint[]; f_several boolean[]; f_head tid[]; f_quota int[]; f_turn int[];
   f_state int[]; f_weight int[]; f_limits text[]; f_opens bigint[];
   r_ctid  tid[]; r_seq bigint[]; counts int[]; l_flows bigint[]; l_ats bigint[]; s_share bigint[]; s_flow bigint[];
-  -- all candidates that gave what they were asked for, and may have more
+  -- Flows that filled their quota and may have more due deliveries.
   k_route bigint[] := '{}'; k_lane int[] := '{}'; k_share bigint[] := '{}'; k_flow bigint[] := '{}';
   k_done  boolean[] := '{}'; k_limits text[] := '{}';
   g_gates bigint[] := '{}'; g_rooms int[] := '{}'; g_used int[] := '{}';
-  g_spent bigint[] := '{}';                -- gates in the way of what was found
-  p_seq   bigint[] := '{}'; p_limits text[] := '{}';    -- reservations under gates
+  g_spent bigint[] := '{}';                -- limits that throttled a delivery
+  p_seq   bigint[] := '{}'; p_limits text[] := '{}';    -- leases that count against limits
   s_at    jsonb := '[]'; s_flows bigint[] := '{}'; s_probes bigint[] := '{}';
   s_low_flows bigint[] := '{}'; s_low_ats bigint[] := '{}';
   asked   bigint[]; ids bigint[]; room int; i int; g bigint; p int; last_share bigint; in_share int;
   alone   boolean := false;
-  l_route bigint[]; l_lane int[];          -- the lines to ask: a route and a lane each
+  l_route bigint[]; l_lane int[];          -- the queues to serve, by route and lane
   nth     int := 0;
-  known   int;                             -- so many; what comes after them is asked again
-  held_down boolean;                       -- to its number
-  early   bigint[] := '{}';                -- leased before the end, since their lane was looked at again
+  known   int;                             -- initial number of queues; later entries are second passes
+  held_down boolean;                       -- the lane was capped at its quota
+  early   bigint[] := '{}';                -- leased early, so that a second pass does not select them again
   second  int := retries + redrives; some_left boolean; amount int; held int; before int; then_share bigint; then_left int;
 BEGIN
-  -- Whoever changes gates takes it exclusively: nothing starts against what was decided before it commits.
+  -- Changes to limits take this lock exclusively, so no claim can use the old limits after such a change commits.
   PERFORM pg_advisory_xact_lock_shared({schema}.gates_key());
   now_us := greatest({schema}.clock_us(), since + 1);
   IF lost THEN
@@ -80,13 +90,13 @@ BEGIN
   IF gated THEN
     SELECT greatest(x.paused_until, x.blocked_until) INTO at FROM {schema}.gate x WHERE x.kind = 0 AND x.name = '';
     IF at > now_us THEN
-      want := 0;                           -- nothing is had, whatever there is
+      want := 0;                           -- globally paused or blocked
       closed := true;
       open_at := at;
     END IF;
   END IF;
 
-  -- What has slept long enough gets in line.
+  -- Activate scheduled deliveries that are now due.
   r_ctid := ARRAY(SELECT s.ctid FROM {schema}.delivery_state s
                   WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 1 AND s.available_at <= now_us
                   ORDER BY s.available_at, s.seq LIMIT 1000 FOR UPDATE SKIP LOCKED);
@@ -95,7 +105,7 @@ BEGIN
     WHERE s.ctid = ANY (r_ctid) AND s.disposition + 0 = 0 AND s.hold = 0 AND s.stage = 1;
   END IF;
 
-  -- Redrives and retries of every route, by their numbers; fresh work; and again what was held down to its number.
+  -- Serve replays and retries up to their quotas, then first attempts, then the capped lanes again.
   IF solo THEN
     l_route := of_routes;
     l_lane := array_fill(0, ARRAY[cardinality(of_routes)]);
@@ -119,7 +129,7 @@ BEGIN
         CONTINUE;
       END IF;
     ELSIF nth > known THEN
-      -- What is ours leaves the line; and of this lane all is asked anew, from where it has come to by now.
+      -- Second pass: lease the rows selected so far, then search this lane again from the updated cursors.
       flow_lines := flow_lines || ARRAY(SELECT s_flows[3 * x + 1] FROM generate_series(0, cardinality(s_flows) / 3 - 1) x);
       flow_shares := flow_shares || ARRAY(SELECT s_flows[3 * x + 2] FROM generate_series(0, cardinality(s_flows) / 3 - 1) x);
       flow_flows := flow_flows || ARRAY(SELECT s_flows[3 * x + 3] FROM generate_series(0, cardinality(s_flows) / 3 - 1) x);
@@ -136,7 +146,7 @@ BEGIN
     END LOOP;
     first_share := coalesce(at_shares[p], -1);
     left_over := coalesce(at_left[p], 0);
-    from_share := first_share - (left_over > 0)::int;    -- its turn is not over
+    from_share := first_share - (left_over > 0)::int;    -- resume an unfinished turn
     around := false;
     circle := false;
     step := 0;
@@ -146,7 +156,7 @@ BEGIN
     LOOP
       step := step + 1;
       spread := CASE WHEN gated THEN 80 ELSE least(512, mine) END;
-      -- The next shares in turn.
+      -- Find the next tenants in round-robin order.
       IF solo THEN
         SELECT array_agg(s.seq), array_agg(s.flow) INTO shares, f_flow FROM (
           SELECT s.seq, s.flow FROM {schema}.delivery_state s
@@ -162,11 +172,11 @@ BEGIN
         FROM {schema}.turns_1(of_route, of_lane, first_share - (left_over > 0)::int, from_share, around, spread,
                               flow_lines, flow_shares, flow_flows) t;
         cut := cut OR some_left;
-        EXIT WHEN f_share IS NULL;    -- somebody else took it all meanwhile
+        EXIT WHEN f_share IS NULL;    -- other workers have claimed everything
       END IF;
       hops := hops + cardinality(f_share);
 
-      -- What stands over them.
+      -- Load the limits that apply to these flows.
       limited := false;
       f_weight := NULL;
       IF gated THEN
@@ -190,7 +200,7 @@ BEGIN
           IF g_gates = '{}' THEN
             ids := ARRAY(SELECT x.gate FROM {schema}.gate x WHERE x.gate = ANY (asked) ORDER BY x.gate FOR UPDATE);
           ELSE
-            -- Holding some already, waiting for more could wait in a circle.
+            -- We already hold some of these locks, so waiting for more could deadlock.
             ids := ARRAY(SELECT x.gate FROM {schema}.gate x WHERE x.gate = ANY (asked) ORDER BY x.gate
                          FOR UPDATE SKIP LOCKED);
           END IF;
@@ -207,10 +217,10 @@ BEGIN
         END IF;
       END IF;
 
-      -- How much each may have.
+      -- Compute each flow's quota.
       amount := mine;
       IF limited THEN
-        -- No more is dealt out than the gates let through together: else the first in turn would have all of it.
+        -- Distribute only as much as the limits allow in total, or the first tenant would use all of it.
         amount := {schema}.passable_1(f_limits, f_state, g_gates, g_rooms, mine);
       END IF;
       SELECT t.f_turn, t.f_quota, t.then_share, t.then_left INTO f_turn, f_quota, then_share, then_left
@@ -218,7 +228,7 @@ BEGIN
                            CASE WHEN solo THEN 1 ELSE greatest(1, CASE WHEN gated THEN whole ELSE mine END / spread) END,
                            circle AND step = 1 AND NOT solo, f_head IS NOT NULL AND NOT gated) t;
 
-      -- Take it.
+      -- Select and lock the deliveries.
       taken := 0;
       held := NULL;
       IF solo OR limited THEN
@@ -232,7 +242,7 @@ BEGIN
               IF g_rooms[p] < turn THEN
                 g_spent := g_spent || g;
                 turn := g_rooms[p];
-                -- Kept back only because others have just used it up: it is next.
+                -- Throttled only because others just used up a shared limit, so serve this flow first next time.
                 held := CASE WHEN g_rooms[p] <= 0 AND g_used[p] > 0 THEN coalesce(held, i) ELSE held END;
               END IF;
             END LOOP;
@@ -285,7 +295,7 @@ BEGIN
       mine := mine - taken;
 
       IF NOT solo THEN
-        -- Whose turn it was last, and what is left of it.
+        -- Record the tenant served last and its unused quota.
         p := least(cardinality(counts), held - 1);
         IF then_share IS NOT NULL AND taken = amount THEN
           last_share := then_share;
@@ -299,7 +309,7 @@ BEGIN
           s_share := '{}';
           s_flow := '{}';
           FOR i IN 1 .. cardinality(counts) LOOP
-            -- A flow that gives nothing (others hold it, or it is too old) must not hide the next one.
+            -- Advance past a flow whose rows are locked or expired, so that it does not starve the next flow.
             IF f_several[i] AND (counts[i] > 0 OR f_state[i] = 2
                                  OR (f_quota[i] > 0 AND (NOT limited OR f_limits[i] IS NULL))) THEN
               s_flows := s_flows || (of_route # of_lane) || f_share[i] || f_flow[i];
@@ -319,7 +329,7 @@ BEGIN
         END IF;
       END IF;
       IF mine > 0 AND circle AND NOT solo AND some_left AND hops < far THEN
-        -- Another round, of the flows after those. What is ours leaves the line before.
+        -- Lease the rows selected so far, then start another round with each tenant's next flows.
         k_done := {schema}.asked_anew_1(k_done, k_route, k_lane, of_route, of_lane);
         early := early || {schema}.lease_1(by_worker, got, now_us, lease_us);
         got := '{}';
@@ -339,7 +349,7 @@ BEGIN
         EXIT;
       END IF;
     END LOOP;
-    IF held_down AND mine <= 0 THEN    -- else it had no more
+    IF held_down AND mine <= 0 THEN    -- the lane filled its quota and may have more
       l_route := l_route || of_route;
       l_lane := l_lane || of_lane;
     END IF;
@@ -352,7 +362,7 @@ BEGIN
     END IF;
   END LOOP;
 
-  -- What nobody else wants goes to whoever has more.
+  -- Distribute unused capacity among flows that have more due deliveries.
   FOR round IN 1 .. 3 LOOP
     EXIT WHEN total >= want OR solo OR k_flow = '{}';
     quantum := CASE WHEN round = 3 THEN want - total ELSE ceil((want - total)::numeric / cardinality(k_flow)) END;
@@ -368,7 +378,7 @@ BEGIN
         END IF;
       END LOOP;
       CONTINUE WHEN turn <= 0;
-      -- Those that are ours already stand in line, locked by us.
+      -- SKIP LOCKED does not skip our own locks, so exclude the rows already selected.
       SELECT array_agg(d.ctid), array_agg(d.seq) INTO r_ctid, r_seq FROM (
         SELECT s.ctid, s.seq FROM {schema}.delivery_state s
         WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = k_route[i] AND s.lane = k_lane[i]
@@ -380,7 +390,7 @@ BEGIN
       got := got || r_ctid;
       total := total + n;
       IF total >= want THEN
-        -- Whoever had the last of it is not the first to have more the next time.
+        -- Advance the cursor, so that the same tenant does not get the spare capacity first next time.
         s_at := s_at || jsonb_build_array(jsonb_build_array(k_route[i], k_lane[i], k_share[i], 0));
       END IF;
       IF ids <> '{}' THEN
@@ -399,7 +409,7 @@ BEGIN
     early := early || {schema}.lease_1(by_worker, got, now_us, lease_us);
     RETURN QUERY SELECT l.*, NULL::text FROM {schema}.leases_1(early) l;
   ELSIF got <> '{}' THEN
-    -- By place: the rows are locked, so that nobody moves them.
+    -- Updating by ctid is safe because the rows are locked.
     RETURN QUERY
     WITH s AS (
       UPDATE {schema}.delivery_state s

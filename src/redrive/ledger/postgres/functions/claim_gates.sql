@@ -1,13 +1,12 @@
--- What stands over a delivery, how much of it passes, and what a claim takes of it. Called by reserve_2 under its
--- settings.
+-- Rate limits, concurrency limits, pauses and circuit breakers in a claim. A gate is a limit scope, such as a handler
+-- or tenant. These functions rely on the planner settings of their caller, reserve_2.
 
--- The advisory lock that claims share and that whoever changes gates takes alone.
+-- Return the key of the advisory lock that claims take in shared mode and limit changes take exclusively.
 CREATE OR REPLACE FUNCTION {schema}.gates_key() RETURNS bigint LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
   SELECT hashtextextended('redrive gates of {schema}', 0)
 $$;
 
--- The gates that stand over a delivery, whatever they say. Without settings of its own, so that it becomes part of the
--- caller's statement.
+-- Return all limit scopes of a delivery. The function has no SET clause so that the planner can inline it.
 CREATE OR REPLACE FUNCTION {schema}.gates_of_1(of_handler text, of_destination text, of_tenant text)
 RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
   SELECT g.*
@@ -17,10 +16,14 @@ RETURNS SETOF {schema}.gate LANGUAGE sql STABLE AS $$
   JOIN {schema}.gate g ON g.kind = v.kind AND g.name = v.name
 $$;
 
--- What stands over these flows, by the delivery at the head of each: 3 it has run dry, and what comes into it before
--- the claim takes something would not have been looked up; 2 nothing starts before opens; 1 its gates, named in limits,
--- permit so many; 0 nothing. With the weight of its tenant. solo: the shares are single deliveries. The setting
--- redrive.without names what gets nothing now: see reserve_without_1.
+-- Return each flow's limits, tenant weight and state, based on its first delivery. The states are:
+--
+--   0  unrestricted
+--   1  limited by the gates listed in limits
+--   2  blocked until opens, or excluded by the setting redrive.without (see reserve_without_1)
+--   3  empty; skipped, because a delivery arriving during the claim would bypass the limit check
+--
+-- With solo, f_share contains delivery seqs instead of tenants.
 CREATE OR REPLACE FUNCTION {schema}.gates_over_1(of_route bigint, of_lane int, f_share bigint[], f_flow bigint[],
                                                  now_us bigint, solo boolean, OUT states int[], OUT weights int[],
                                                  OUT limits text[], OUT opens bigint[])
@@ -67,7 +70,7 @@ BEGIN
 END
 $$;
 
--- reserve_2 that takes nothing for a handler and destination named in without: [[handler, destination], ...].
+-- Call reserve_2, excluding the pairs in the JSON array without: [[handler, destination], ...].
 CREATE OR REPLACE FUNCTION {schema}.reserve_without_1(by_worker int, of_routes bigint[], fresh int, retries int,
                                                       redrives int, lease_us bigint, since bigint, lost boolean,
                                                       solo boolean, at_routes bigint[], at_lanes int[],
@@ -91,10 +94,11 @@ BEGIN
 END
 $$;
 
--- Under locks on these gates: how many more leases each of them permits now, the rest of its tokens and of its places,
--- whichever is less, and none where somebody has closed it while this claim waited for the lock. A place is held by an
--- open, unexpired lease. One whose lease has run out is given away for good; one that somebody is at right now counts
--- as held.
+-- Return how many more leases each limit scope allows. The caller must have locked their rows.
+--
+-- The result is the smaller of the remaining rate tokens and concurrency permits, or 0 if the scope was blocked while
+-- the claim waited for the lock. Each unexpired lease holds a permit. An expired lease loses its permit permanently,
+-- unless another transaction currently has the delivery locked.
 CREATE OR REPLACE FUNCTION {schema}.gate_rooms_1(of_gates bigint[], now_us bigint, most int)
 RETURNS TABLE (gate bigint, room int) LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off AS $$
@@ -135,7 +139,7 @@ BEGIN
 END
 $$;
 
--- How much the gates over all open flows let through together, mine at most: each flow by its tightest gate.
+-- Estimate how many deliveries, up to mine, the limits allow in total, using each unblocked flow's tightest limit.
 CREATE OR REPLACE FUNCTION {schema}.passable_1(f_limits text[], f_state int[], g_gates bigint[], g_rooms int[],
                                                mine int)
 RETURNS int LANGUAGE plpgsql AS $$
@@ -162,7 +166,8 @@ BEGIN
 END
 $$;
 
--- Tokens and places are taken with the leases, in one transaction; a lease under a breaker that was open is its probe.
+-- Consume rate tokens and concurrency permits in the same transaction as the leases. A lease granted through an open
+-- circuit breaker becomes its probe.
 CREATE OR REPLACE FUNCTION {schema}.charge_1(now_us bigint, g_gates bigint[], g_used int[], p_seq bigint[],
                                              p_limits text[], OUT probes bigint[])
 LANGUAGE plpgsql AS $$
@@ -197,8 +202,8 @@ BEGIN
 END
 $$;
 
--- When to ask again at gates that are used up: for a twentieth of a second's tokens, or for a place that somebody has
--- given back; and whether a place is what lacks.
+-- Return when to retry exhausted limits: once 50 ms worth of rate tokens has accumulated, or after 100 ms for a
+-- concurrency permit. full_up is true if any of the scopes has a concurrency limit.
 CREATE OR REPLACE FUNCTION {schema}.opens_1(of_gates bigint[], now_us bigint, OUT open_at bigint, OUT full_up boolean)
 LANGUAGE sql STABLE AS $$
   SELECT min(CASE WHEN g.interval_ns IS NOT NULL AND g.tat_ns > now_us * 1000 + (g.burst - 1) * g.interval_ns

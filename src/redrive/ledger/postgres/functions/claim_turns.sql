@@ -1,7 +1,7 @@
--- Whose turn it is, and taking what they may have. Called by reserve_2 alone, under its settings. What orders by a
--- column that a range pins to one value can only be read from the index that has it.
+-- Round-robin selection. Only reserve_2 calls these functions, and they rely on its planner settings. See claim.sql for
+-- terminology and for how the queries force an index.
 
--- The routes and lanes that have anything in line: redrives and retries by route, then fresh work by route.
+-- List the non-empty routes and lanes: replays and retries by route, then first attempts by route.
 CREATE OR REPLACE FUNCTION {schema}.lines_1(of_routes bigint[], OUT l_route bigint[], OUT l_lane int[])
 LANGUAGE sql STABLE AS $$
   SELECT coalesce(array_agg(r.route ORDER BY l.lane = 0, r.o, l.lane DESC), '{}'),
@@ -12,9 +12,8 @@ LANGUAGE sql STABLE AS $$
          ORDER BY s.share LIMIT 1) IS NOT NULL
 $$;
 
--- The next tenants in turn, up to spread of them, from the one after from_share on, and round to last_share, where the
--- worker began; and of each the flows that are next, so many that there are about spread in all. f_head: the rows that
--- come first, where no tenant has several flows.
+-- Find up to spread tenants after from_share, wrapping around as far as last_share, where the claim started. Return
+-- their next flows, about spread in total. If no tenant has several flows, f_head is each flow's first row.
 CREATE OR REPLACE FUNCTION {schema}.turns_1(of_route bigint, of_lane int, last_share bigint, INOUT from_share bigint,
                                             INOUT around boolean, spread int, flow_lines bigint[], flow_shares bigint[],
                                             flow_flows bigint[], OUT f_share bigint[], OUT f_flow bigint[],
@@ -25,7 +24,7 @@ LANGUAGE plpgsql AS $$
 DECLARE
   shares bigint[] := '{}'; part bigint[]; heads bigint[]; places tid[]; n int; m int;
   most   bigint; two boolean; several boolean := false;
-  served bigint[]; served_flow bigint[];   -- in the order of the shares: the last flow of each that had its turn
+  served bigint[]; served_flow bigint[];   -- the flow served last for each tenant, sorted by share
 BEGIN
   circle := false;
   some_left := false;
@@ -33,7 +32,7 @@ BEGIN
   f_head := '{}';
   LOOP
     most := CASE WHEN around THEN last_share ELSE 9223372036854775807 END;
-    -- From one flow to the next, but after the second of a tenant to the next tenant. The steps come out as they are made.
+    -- Skip from flow to flow, moving to the next tenant after its second flow. Rows are emitted in scan order.
     SELECT array_agg(t.share) FILTER (WHERE NOT t.again), array_agg(t.flow) FILTER (WHERE NOT t.again),
            array_agg(t.place) FILTER (WHERE NOT t.again), bool_or(t.again)
     INTO part, heads, places, two
@@ -81,7 +80,7 @@ BEGIN
   INTO served, served_flow
   FROM unnest(flow_lines, flow_shares, flow_flows) WITH ORDINALITY x (line, share, flow, o)
   WHERE x.line = of_route # of_lane;
-  -- Their flows, from the one after the last that was served.
+  -- Find each tenant's flows, starting after the one served last.
   IF m = 1 THEN
     SELECT array_agg(c.share ORDER BY c.o), array_agg(c.flow ORDER BY c.o),
            array_agg(c.head < c.flow OR (
@@ -101,7 +100,7 @@ BEGIN
             FROM unnest(shares, f_flow) WITH ORDINALITY t (share, head, o) OFFSET 0) t) c;
     some_left := true = ANY (f_several);
   ELSE
-    -- One more is looked for than is used, to know of it.
+    -- Fetch one extra flow to detect whether more remain.
     SELECT array_agg(c.share ORDER BY c.o, c.n), array_agg(c.flow ORDER BY c.o, c.n),
            array_agg(c.width > 1 ORDER BY c.o, c.n), bool_or(c.width > m)
     INTO f_share, f_flow, f_several, some_left
@@ -144,10 +143,11 @@ BEGIN
 END
 $$;
 
--- What each flow may have. In the whole circle of tenants amount is dealt out exactly, by weight, round by round; who
--- was served last first has what is left of its turn, and comes last after that; then_* is where that ends. Else each
--- tenant has a turn of least_turn times its weight. Inside a tenant each flow has the same. plain: each flow is one
--- tenant's, open, and all weigh the same.
+-- Compute each flow's quota. A tenant's quota is split evenly among its flows.
+--
+-- If whole is set, the flows cover all tenants, and exactly amount is distributed by weighted round robin. The tenant
+-- served last gets its unused quota first and then moves to the back. then_* is the new cursor. Otherwise, each tenant
+-- gets least_turn times its weight. plain enables a fast path: one unblocked flow per tenant, with equal weights.
 CREATE OR REPLACE FUNCTION {schema}.deal_1(f_share bigint[], f_weight int[], f_state int[], last_share bigint,
                                            left_over int, amount int, least_turn int, whole boolean, plain boolean,
                                            OUT f_turn int[], OUT f_quota int[], OUT then_share bigint,
@@ -225,9 +225,11 @@ BEGIN
 END
 $$;
 
--- Take what each of these flows may have, most at most, and hold it; ungated. counts: how much of each, as far as it
--- came; low_*: where in each flow (flow # lane, in order) to begin, and where it ended. f_head: the first of each, as
--- it was a moment ago.
+-- Select and lock each flow's quota of deliveries, up to most in total, for flows without limits.
+--
+--   f_head  each flow's first row, which may have changed since it was read
+--   low_*   in: the position at which to resume each flow, sorted by flow # lane; out: the positions reached
+--   counts  the number selected from each flow that was examined
 CREATE OR REPLACE FUNCTION {schema}.take_1(of_route bigint, of_lane int, f_share bigint[], f_flow bigint[],
                                            f_quota int[], f_head tid[], most int, now_us bigint,
                                            INOUT low_flows bigint[], INOUT low_ats bigint[], OUT got tid[],
@@ -256,7 +258,7 @@ BEGIN
     FOREACH i IN ARRAY places LOOP
       f_quota[i] := 0;
     END LOOP;
-    -- In the places of those that others hold, or that are not due, what comes after them.
+    -- For flows whose first row is locked or not due, fall through to the index scan.
   ELSE
     counts := f_quota;
   END IF;
@@ -279,7 +281,7 @@ BEGIN
             LIMIT c.quota FOR UPDATE SKIP LOCKED) due
           LIMIT most - cardinality(got)) x;
     EXIT WHEN low_flows = '{}' OR cardinality(more) >= least(dealt, most - cardinality(got));
-    -- Before those places there may be something by now. What is locked already comes again.
+    -- Rows may have appeared before the resume positions, so rescan. Rows that we have locked are returned again.
     low_flows := '{}';
   END LOOP;
   IF n = 1 THEN
@@ -299,14 +301,14 @@ BEGIN
       counts[i] := counts[i] + many;
     END LOOP;
     IF got = '{}' AND cardinality(more) >= most THEN
-      counts := counts[1:places[most]];    -- the others were not looked at
+      counts := counts[1:places[most]];    -- the remaining flows were not examined
     END IF;
   END IF;
   got := got || coalesce(more, '{}');
 END
 $$;
 
--- In line, and not due: it sleeps until it is.
+-- Move deliveries that are not yet due out of the active queue until their due time.
 CREATE OR REPLACE FUNCTION {schema}.put_to_sleep_1(of_route bigint, of_lane int, shares bigint[], flows bigint[],
                                                    now_us bigint)
 RETURNS void LANGUAGE sql AS $$
@@ -319,7 +321,7 @@ RETURNS void LANGUAGE sql AS $$
       ORDER BY s.flow, s.priority, s.available_at LIMIT 500 FOR UPDATE SKIP LOCKED) early))
 $$;
 
--- Which candidates are not to be asked for more: those of a line (route and lane) that is asked anew.
+-- Exclude a route and lane's candidate flows from receiving spare capacity, because they will be searched again.
 CREATE OR REPLACE FUNCTION {schema}.asked_anew_1(k_done boolean[], k_route bigint[], k_lane int[], of_route bigint,
                                                  of_lane int)
 RETURNS boolean[] LANGUAGE sql IMMUTABLE AS $$

@@ -1,9 +1,12 @@
--- The public functions: any language enqueues and publishes with one SELECT, in its own transaction. docs/sql.md is
--- their page. Bad input raises 22023; a duplicate or a conflict never raises, so that the transaction goes on.
+-- The public SQL API (docs/sql.md): enqueue or publish from any language with one SELECT in your own transaction.
+-- Invalid input raises SQLSTATE 22023. Duplicates and conflicts do not raise, so they do not abort the transaction.
 
--- Enqueue one job. decided: created; duplicate (the same work was there, and this is its delivery); conflict (it was
--- there with another payload, and nothing was enqueued); refused (too much waits already, and nothing was enqueued:
--- room is expected in room_in seconds).
+-- Enqueue one job. decided is one of:
+--
+--   created    the job was enqueued
+--   duplicate  the job already exists, and delivery_id identifies it
+--   conflict   the key already exists with a different payload; nothing was enqueued
+--   refused    a queue depth limit was reached; nothing was enqueued; retry after room_in seconds
 CREATE OR REPLACE FUNCTION {schema}.enqueue(handler text, payload json DEFAULT NULL, key json DEFAULT NULL,
                                             tenant text DEFAULT 'default', scope text DEFAULT NULL,
                                             destination text DEFAULT '', delay interval DEFAULT NULL,
@@ -24,8 +27,8 @@ BEGIN
 END
 $$;
 
--- Enqueue many in one round trip: an array of objects with the names of enqueue()'s arguments. Each is decided on its
--- own; bad input in one refuses the call. delay is seconds or an interval's text, at a time with its zone.
+-- Enqueue a batch, given as an array of objects whose fields are enqueue()'s arguments. Each item gets its own result,
+-- but one invalid item fails the whole call. delay is seconds or an interval string. at must include a time zone.
 CREATE OR REPLACE FUNCTION {schema}.enqueue_many(items json, environment text DEFAULT NULL)
 RETURNS TABLE (n integer, delivery_id text, decided text, room_in double precision) LANGUAGE plpgsql AS $$
 DECLARE
@@ -73,8 +76,8 @@ BEGIN
 END
 $$;
 
--- Publish one event to every destination of the tenant that subscribes to its type. The first publish freezes the
--- deliveries; a repeat returns them. decided as in enqueue().
+-- Publish an event to each of the tenant's destinations that subscribes to its type. A duplicate returns the deliveries
+-- of the first publish. decided has the same values as in enqueue().
 CREATE OR REPLACE FUNCTION {schema}.publish(event_type text, payload json DEFAULT NULL, event_id json DEFAULT NULL,
                                             tenant text DEFAULT 'default', scope text DEFAULT NULL,
                                             content_type text DEFAULT 'application/json',
@@ -94,7 +97,7 @@ BEGIN
 END
 $$;
 
--- Publish many in one round trip: an array of objects with the names of publish()'s arguments. body is text there.
+-- Publish a batch, given as an array of objects whose fields are publish()'s arguments. body is a string.
 CREATE OR REPLACE FUNCTION {schema}.publish_many(items json, environment text DEFAULT NULL)
 RETURNS SETOF {schema}.numbered_publication LANGUAGE plpgsql AS $$
 DECLARE
@@ -137,17 +140,17 @@ BEGIN
 END
 $$;
 
--- Seconds until room is expected, of what accept_2 and publish_2 say.
+-- Extract the suggested retry delay, in seconds, from the info column of accept_2 or publish_2.
 CREATE OR REPLACE FUNCTION {schema}.room_of(info text) RETURNS double precision LANGUAGE sql IMMUTABLE STRICT AS $$
   SELECT (info::json ->> 'room_us')::double precision / 1000000
 $$;
 
--- Who calls, for the list of repeated enqueues.
+-- Identify the caller for the record of duplicate enqueues.
 CREATE OR REPLACE FUNCTION {schema}.producer() RETURNS text LANGUAGE sql STABLE AS $$
   SELECT coalesce(nullif(current_setting('application_name'), ''), host(inet_client_addr()), 'local')
 $$;
 
--- The mode of accept_2 and publish_2: whether a commit wakes idle workers, as the setting redrive.notify says.
+-- Return the mode for accept_2 and publish_2: notify workers on commit if the setting redrive.notify is on.
 CREATE OR REPLACE FUNCTION {schema}.wake() RETURNS integer LANGUAGE sql STABLE AS $$
   SELECT CASE WHEN current_setting('redrive.notify', true) = 'on' THEN 2 ELSE 0 END
 $$;

@@ -1,15 +1,14 @@
--- The derivation of identities (contract 2.1, domain/identity.py), so that SQL alone derives what Python derives.
--- tests/data/identity_vectors.json holds for both. No text here holds a backslash: chr(92) is one, and means the same
--- whatever standard_conforming_strings says.
+-- ID derivation, identical to domain/identity.py. Both are tested against tests/data/identity_vectors.json. Backslashes
+-- are written as chr(92), so that the code does not depend on standard_conforming_strings.
 
--- --- the encoding ----------------------------------------------------------------------------------------------------
+-- Encoding.
 
--- The bytes of a text. convert_to() is not immutable, and would keep every function below from being inlined.
+-- Encode text as UTF-8. convert_to() is not immutable and would prevent inlining of the functions below.
 CREATE OR REPLACE FUNCTION {schema}.utf8(value text) RETURNS bytea LANGUAGE sql IMMUTABLE STRICT PARALLEL SAFE AS $$
   SELECT decode(replace(value COLLATE "C", chr(92), chr(92) || chr(92)), 'escape')
 $$;
 
--- tag, length (8 bytes, big-endian), content.
+-- Encode an item as its tag, length (8 bytes, big-endian) and content.
 CREATE OR REPLACE FUNCTION {schema}.item(tag "char", content bytea) RETURNS bytea
 LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
   SELECT decode(tag::text, 'escape') || int8send(octet_length(content)::bigint) || content
@@ -34,7 +33,7 @@ CREATE OR REPLACE FUNCTION {schema}.part(value uuid) RETURNS bytea LANGUAGE sql 
               ELSE {schema}.item('u', uuid_send(value)) END
 $$;
 
--- An integer of up to 256 bits; any integer type fits.
+-- Encode an integer of any SQL type, up to 256 bits.
 CREATE OR REPLACE FUNCTION {schema}.part(value numeric) RETURNS bytea LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE AS $$
 BEGIN
   IF value IS NULL THEN
@@ -50,7 +49,7 @@ BEGIN
 END
 $$;
 
--- Bad input. What, and what to do about it.
+-- Raise an invalid input error with a message and an optional hint.
 CREATE OR REPLACE FUNCTION {schema}.bad_input(what text, advice text DEFAULT NULL) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   IF advice IS NULL THEN
@@ -60,7 +59,7 @@ BEGIN
 END
 $$;
 
--- A part made of parts: tuple(part('order'), part(1001)).
+-- Encode a tuple of encoded parts: tuple(part('order'), part(1001)).
 CREATE OR REPLACE FUNCTION {schema}.tuple(VARIADIC parts bytea[]) RETURNS bytea
 LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE AS $$
 DECLARE
@@ -74,15 +73,15 @@ BEGIN
 END
 $$;
 
--- --- what is derived -------------------------------------------------------------------------------------------------
+-- Derived IDs.
 
--- The 16-byte ID of what the encoded parts, end to end, describe. The preamble is 'redrive' and the byte 1.
+-- Derive a 16-byte ID from concatenated encoded parts. The preamble is 'redrive' followed by the byte 1.
 CREATE OR REPLACE FUNCTION {schema}.derive(kind text, parts bytea) RETURNS bytea
 LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
   SELECT substr(sha256(decode('7265647269766501', 'hex') || {schema}.item('s', {schema}.utf8(kind)) || parts), 1, 16)
 $$;
 
--- key: one encoded tuple, as key_of() and tuple() make it.
+-- key is an encoded tuple, as returned by key_of() or tuple().
 CREATE OR REPLACE FUNCTION {schema}.delivery_id(handler text, tenant text, key bytea) RETURNS bytea
 LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
   SELECT {schema}.derive('delivery', {schema}.item('s', {schema}.utf8(handler)) ||
@@ -94,8 +93,8 @@ LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
   SELECT {schema}.derive('event', {schema}.item('s', {schema}.utf8(tenant)) || key)
 $$;
 
--- The delivery of one event to one destination. Runs once for each delivery of a publish: the lengths are written out,
--- since an item within an item would build the inner bytes twice.
+-- Derive the ID of an event's delivery to one destination. This runs for every delivery, so the tuple length is
+-- computed directly: nesting item() would build the inner bytes twice.
 CREATE OR REPLACE FUNCTION {schema}.webhook_delivery_id(tenant text, event_id bytea, destination text) RETURNS bytea
 LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
   SELECT {schema}.derive('delivery', {schema}.item('s', decode('776562686f6f6b', 'hex')) ||
@@ -104,7 +103,7 @@ LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
     {schema}.item('b', event_id) || {schema}.item('s', {schema}.utf8(destination)))
 $$;
 
--- One generation (a replay) of a delivery, and one reservation of it.
+-- Derive the ID of one replay (generation) of a delivery.
 CREATE OR REPLACE FUNCTION {schema}.replay_id(delivery_id bytea, generation bigint) RETURNS bytea
 LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
   SELECT {schema}.derive('generation', {schema}.item('b', delivery_id) ||
@@ -146,10 +145,10 @@ LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
   SELECT sha256({schema}.utf8(content_type) || decode('00', 'hex') || payload)
 $$;
 
--- --- IDs as text -----------------------------------------------------------------------------------------------------
+-- IDs as text.
 
--- prefix, _ and 26 characters of Crockford's base32, lower case, for 16 bytes: two zero bits and then the ID's. In
--- PL/pgSQL, whose plan is kept: an SQL function that cannot be inlined is planned again by every statement.
+-- Format a 16-byte ID as prefix, _ and 26 lowercase Crockford base32 characters, with two leading zero bits. PL/pgSQL
+-- caches the plan, whereas a SQL function that cannot be inlined is replanned by every statement.
 CREATE OR REPLACE FUNCTION {schema}.to_text(prefix text, id bytea) RETURNS text
 LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE AS $$
 DECLARE
@@ -164,7 +163,7 @@ BEGIN
 END
 $$;
 
--- The 16 bytes behind the text. Either case, and Crockford's look-alikes: o is 0, i and l are 1.
+-- Parse an ID into 16 bytes, ignoring case and accepting Crockford's aliases: o for 0, and i and l for 1.
 CREATE OR REPLACE FUNCTION {schema}.from_text(prefix text, id text) RETURNS bytea
 LANGUAGE plpgsql IMMUTABLE STRICT PARALLEL SAFE AS $$
 DECLARE
@@ -182,9 +181,9 @@ BEGIN
 END
 $$;
 
--- --- keys as JSON ----------------------------------------------------------------------------------------------------
+-- Keys as JSON.
 
--- The bytes of a JSON string, given with its quotes. U+0000 is kept (text cannot hold it, so it goes around text).
+-- Decode a quoted JSON string to bytes. text cannot store U+0000, so the pieces between NULs are decoded separately.
 CREATE OR REPLACE FUNCTION {schema}.json_string_bytes(token text, what text DEFAULT 'the payload') RETURNS bytea
 LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE AS $$
 DECLARE
@@ -204,7 +203,7 @@ BEGIN
 END
 $$;
 
--- JSON's white space, which json keeps around a value.
+-- Strip the surrounding whitespace that the json type preserves.
 CREATE OR REPLACE FUNCTION {schema}.bare(value json) RETURNS text LANGUAGE sql STABLE STRICT PARALLEL SAFE AS $$
   SELECT btrim(value::text, ' ' || chr(9) || chr(10) || chr(13))
 $$;
@@ -244,7 +243,7 @@ BEGIN
 END
 $$;
 
--- A key as other languages give it, encoded: a string, an integer, a boolean, or an array of these, null and arrays.
+-- Encode a JSON idempotency key: a string, integer, boolean, or an array of these, nulls and nested arrays.
 CREATE OR REPLACE FUNCTION {schema}.key_of(key json, param text DEFAULT 'key') RETURNS bytea
 LANGUAGE plpgsql IMMUTABLE PARALLEL SAFE AS $$
 DECLARE

@@ -1,8 +1,8 @@
--- What the public functions are given, read and checked, once for all of them, as domain/values.py and domain/policy.py
--- do. Bad input raises 22023 (invalid_parameter_value) with what is wrong, where, and what to do.
+-- Input parsing and validation for the public functions, mirroring domain/values.py and domain/policy.py. Invalid input
+-- raises SQLSTATE 22023 (invalid_parameter_value).
 
--- A tenant or scope: 1 to 200 characters; no control characters, line separators or bidirectional overrides, no white
--- space at either end.
+-- Validate a tenant or scope: 1 to 200 characters, without control characters, line separators, bidirectional overrides
+-- or surrounding whitespace.
 CREATE OR REPLACE FUNCTION {schema}.check_label(value text, param text) RETURNS void LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
   spaces   text := '[ ' || chr(160) || chr(5760) || chr(8192) || '-' || chr(8202) || chr(8239) || chr(8287)
@@ -24,7 +24,7 @@ BEGIN
 END
 $$;
 
--- A handler's name.
+-- Validate a handler name.
 CREATE OR REPLACE FUNCTION {schema}.check_slug(value text, param text) RETURNS void LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
   IF value COLLATE "C" ~ '^[A-Za-z0-9_][A-Za-z0-9_.:-]{0,199}$' THEN
@@ -58,7 +58,7 @@ BEGIN
 END
 $$;
 
--- Microseconds since 1970.
+-- Convert a timestamp to microseconds since the Unix epoch.
 CREATE OR REPLACE FUNCTION {schema}.instant_us(value timestamptz, param text) RETURNS bigint
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
@@ -70,7 +70,7 @@ BEGIN
 END
 $$;
 
--- A member of an object as text: null where it is absent or null, refused where it is not text.
+-- Read a JSON string. Return null for a missing or null value, and reject other types.
 CREATE OR REPLACE FUNCTION {schema}.text_of(member json, param text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
   IF member IS NULL OR json_typeof(member) = 'null' THEN
@@ -83,7 +83,7 @@ BEGIN
 END
 $$;
 
--- An instant in JSON: text that names its zone, so that no session setting decides.
+-- Parse a JSON timestamp. A time zone is required, so that the result does not depend on session settings.
 CREATE OR REPLACE FUNCTION {schema}.instant_of(member json, param text) RETURNS timestamptz
 LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -99,7 +99,7 @@ EXCEPTION WHEN datetime_field_overflow OR invalid_datetime_format THEN
 END
 $$;
 
--- A wait in JSON: seconds as a number, or an interval as text.
+-- Parse a JSON duration: a number of seconds or an interval string.
 CREATE OR REPLACE FUNCTION {schema}.interval_of(member json, param text) RETURNS interval LANGUAGE plpgsql STABLE AS $$
 BEGIN
   IF json_typeof(member) = 'number' THEN
@@ -135,8 +135,8 @@ BEGIN
 END
 $$;
 
--- A time of a policy: an interval as text, or a plain number of microseconds. Of an age that people write for seconds a
--- warning says so, as in domain/policy.py.
+-- Parse a policy duration: an interval string or a number of microseconds. As in domain/policy.py, warn if max_age
+-- appears to be in seconds.
 CREATE OR REPLACE FUNCTION {schema}.policy_time(member json, param text) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
 DECLARE
   is_text CONSTANT boolean := json_typeof(member) = 'string';
@@ -160,7 +160,7 @@ BEGIN
 END
 $$;
 
--- A policy as Policy.spec() prints it; what is left out is as in Policy(). Its version is derived from its contents.
+-- Parse a retry policy into the format of Policy.spec(), with the defaults of Policy(). Its version is a content hash.
 CREATE OR REPLACE FUNCTION {schema}.policy_of(given json, param text, OUT spec text, OUT version bigint,
                                               OUT max_attempts integer, OUT max_age bigint) LANGUAGE plpgsql AS $$
 DECLARE
@@ -206,7 +206,7 @@ BEGIN
 END
 $$;
 
--- One part, as Python shows it; a nested part as JSON.
+-- Format a key part as Python does, or as JSON if it is nested.
 CREATE OR REPLACE FUNCTION {schema}.shown(token text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
   RETURN CASE
@@ -218,7 +218,7 @@ BEGIN
 END
 $$;
 
--- A key for people: its parts, joined, 200 characters at most; U+0000, which text cannot hold, as its picture, U+2400.
+-- Format a key for display in at most 200 characters. U+0000, which text cannot store, is shown as U+2400.
 CREATE OR REPLACE FUNCTION {schema}.key_text(key json) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE
   token text := replace(replace({schema}.bare(key), chr(92) || chr(92), chr(92) || 'u005c'),
@@ -232,7 +232,7 @@ BEGIN
 END
 $$;
 
--- The objects of a batch, each with its members' names and values; a member that would be ignored is refused.
+-- Split a batch into items with their field names and values. Reject unknown and duplicate fields.
 CREATE OR REPLACE FUNCTION {schema}.batch_of(items json, known text[])
 RETURNS TABLE (n integer, place text, members text[], vals json[]) LANGUAGE plpgsql AS $$
 DECLARE
@@ -270,7 +270,7 @@ LANGUAGE sql IMMUTABLE AS $$
   SELECT vals[array_position(members, name)]
 $$;
 
--- One job, checked and derived. kind is what accept_2 wants of it; place begins what an error says.
+-- Validate a job and derive its ID and hash. kind holds its attributes for accept_2. place prefixes error messages.
 CREATE OR REPLACE FUNCTION {schema}.delivery_of(handler text, payload json, key json, tenant text, scope text,
                                                 destination text, delay interval, at timestamptz, priority integer,
                                                 policy json, place text, OUT kind text, OUT key_shown text,
@@ -338,7 +338,7 @@ BEGIN
 END
 $$;
 
--- The bytes of an event: of a JSON value its canonical JSON, and given bytes as they are. JSON bytes are checked.
+-- Return an event's body: payload as canonical JSON, or body unchanged. If is_json is set, body must be valid JSON.
 CREATE OR REPLACE FUNCTION {schema}.body_of(payload json, body bytea, is_json boolean, place text) RETURNS bytea
 LANGUAGE plpgsql AS $$
 DECLARE

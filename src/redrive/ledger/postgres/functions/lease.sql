@@ -1,6 +1,6 @@
--- Leases, from their beginning to their end.
+-- Granting, recovering, extending and completing leases.
 
--- Charge and lease, by place: the rows are locked, so that nobody moves them.
+-- Lease deliveries and count an attempt for each. The rows must be locked, so that their ctids are stable.
 CREATE OR REPLACE FUNCTION {schema}.lease_1(by_worker int, got tid[], now_us bigint, lease_us bigint) RETURNS bigint[]
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -18,7 +18,7 @@ BEGIN
 END
 $$;
 
--- Open leases as a claim hands them over.
+-- Return active leases in the format of a claim's result.
 CREATE OR REPLACE FUNCTION {schema}.leases_1(of_seqs bigint[])
 RETURNS TABLE (seq bigint, delivery_id bytea, handler text, tenant text, scope text, destination text, generation int,
                attempt int, max_attempts int, deadline_at bigint, fence bigint, started_at bigint, leased_until bigint,
@@ -39,8 +39,8 @@ LANGUAGE sql STABLE AS $$
   ORDER BY s.priority, s.available_at, s.seq
 $$;
 
--- Leases that this worker began after since, and may not know of. Locked before the clock is read: what has run out for
--- somebody else has run out here.
+-- Recover the leases that this worker was granted after since, following a lost response. The clock is read after
+-- locking, so a lease that another transaction saw as expired is also expired here.
 CREATE OR REPLACE FUNCTION {schema}.adopt_1(by_worker int, lease_us bigint, since bigint)
 RETURNS TABLE (seq bigint, delivery_id bytea, handler text, tenant text, scope text, destination text, generation int,
                attempt int, max_attempts int, deadline_at bigint, fence bigint, started_at bigint, leased_until bigint,
@@ -62,16 +62,17 @@ BEGIN
     FOR UPDATE SKIP LOCKED);
   now_us := greatest({schema}.clock_us(), since + 1);
   UPDATE {schema}.delivery_state s
-  SET leased_until = greatest(s.leased_until, now_us + lease_us)   -- the worker counts from this answer on
+  SET leased_until = greatest(s.leased_until, now_us + lease_us)   -- the worker times the lease from this response
   WHERE s.seq = ANY (held) AND s.disposition + 0 = 1 AND s.leased_until > now_us;
   RETURN QUERY SELECT l.* FROM {schema}.leases_1(held) l WHERE l.leased_until > now_us;
 END
 $$;
 
--- Extend leases that are still held, and say that the worker lives. Rows that somebody else's transaction holds are
--- left as they are: one of them must not keep all others from being extended. lost: no longer held, or run out, and its
--- place under a limit given to somebody else; untouched: left alone. The clock is read under the locks: what had run
--- out for a claim has run out here.
+-- Extend the worker's leases and record its heartbeat. The clock is read after locking, so a lease that a claim saw as
+-- expired is also expired here.
+--
+--   lost       leases no longer held, or expired with their concurrency permit revoked
+--   untouched  leases locked by another transaction, skipped so that they do not block the rest
 CREATE OR REPLACE FUNCTION {schema}.extend_2(by_worker int, of_seqs bigint[], fences bigint[], lease_us bigint,
                                              OUT lost bigint[], OUT untouched bigint[])
 LANGUAGE plpgsql
@@ -104,9 +105,9 @@ BEGIN
 END
 $$;
 
--- Record plain successes under their current, unexpired leases: the state row ends and the attempt row is written. seqs
--- must be in order, so that two batches lock in one order. Returns the seqs that were closed; the rest is for the slow
--- way, which looks at each. So is all of it when somebody else's transaction holds one of them.
+-- Record successes whose leases are still valid: finish each delivery and insert its attempt. of_seqs must be sorted to
+-- avoid deadlocks. Return the seqs recorded. The caller records the others one by one, and does so for the whole batch
+-- after a lock timeout.
 CREATE OR REPLACE FUNCTION {schema}.close_1(by_worker int, of_seqs bigint[], fences bigint[], generations int[],
                                             numbers int[], starts bigint[], put_off int[], durations bigint[],
                                             as_outcome text, as_category text, as_status int, as_flags int,
@@ -124,7 +125,7 @@ BEGIN
         own_faults = 0, ambiguous = 0, last_category = as_category
     FROM unnest(of_seqs, fences, generations, numbers, starts, put_off, durations)
          c (seq, fence, generation, number, started_at, deferrals, duration)
-    -- disposition + 0: else the planner may prefer the index on live rows to the key.
+    -- disposition + 0 stops the planner from preferring the index of live rows to the primary key.
     WHERE s.seq = c.seq AND s.fence = c.fence AND s.disposition + 0 = 1 AND s.leased_until > now_us
     RETURNING c.seq, c.fence, c.generation, c.number, c.started_at, c.deferrals, c.duration
   ), recorded AS (

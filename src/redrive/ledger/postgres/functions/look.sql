@@ -1,7 +1,6 @@
--- What an idle worker asks again and again, in one call.
+-- The polling query of idle workers.
 
--- When the next waiting delivery of any of these routes is due, of those due later than that, and when the first lease or
--- age of all runs out.
+-- Return these routes' earliest due time later than after, and the earliest expiry of any lease or delivery.
 CREATE OR REPLACE FUNCTION {schema}.look_1(of_routes bigint[], after bigint,
                                            OUT now_us bigint, OUT due_at bigint, OUT ends_at bigint)
 LANGUAGE plpgsql STABLE

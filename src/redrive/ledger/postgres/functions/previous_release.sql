@@ -1,7 +1,6 @@
--- What only an earlier release calls: workers and producers of 0.2.0. Each passes its call on to its successor. A later
--- breaking step drops them.
+-- Compatibility wrappers for 0.2.0 workers and producers. A later breaking migration drops them.
 
--- 0.2.0 knows of no refusals.
+-- 0.2.0 cannot handle a refused result, so queue depth limits are not enforced.
 CREATE OR REPLACE FUNCTION {schema}.accept_1(env text, kinds text, kind int[], calls int[], keys text, ids bytea,
                                              hashes bytea, payloads bytea, ends int[], policies text, path text,
                                              producer text, mode int)
@@ -28,8 +27,8 @@ BEGIN
 END
 $$;
 
--- The same claims, with a cursor that begins anew each time. What must be attempted alone they are given last, one at a
--- time, and only where no worker lives that knows how and has the handler.
+-- Claim without a saved cursor. Deliveries that need an isolated process are returned last, one at a time, and only if
+-- no live worker that supports isolation has their handler.
 CREATE OR REPLACE FUNCTION {schema}.reserve_1(by_worker int, of_routes bigint[], lows bigint[], want int,
                                               lease_us bigint, since bigint, lost boolean)
 RETURNS TABLE (seq bigint, delivery_id bytea, handler text, tenant text, scope text, destination text, generation int,
@@ -40,7 +39,7 @@ RETURNS TABLE (seq bigint, delivery_id bytea, handler text, tenant text, scope t
 LANGUAGE plpgsql AS $$
 #variable_conflict use_column
 DECLARE
-  -- Anywhere: these workers keep no place in the turns.
+  -- These workers keep no round-robin cursor, so start at a random tenant.
   begin_at bigint := (random() * 9.2e18)::bigint;
   alone    boolean;
 BEGIN

@@ -1,11 +1,11 @@
--- Accepting events: publish_2, and what it calls.
+-- Inserting events and their webhook deliveries.
 
--- Publish events: each one, and a delivery for each of the tenant's destinations that subscribes to its type. The first
--- publish freezes the fan-out. heads: a JSON array of objects, where target names the only destination that an event is
--- for; the rest as in accept_2.
+-- Insert events, with one delivery for each of the tenant's destinations that subscribes to the event type. A duplicate
+-- returns the deliveries of the first publish. heads is a JSON array of event attributes, in which target restricts an
+-- event to one destination. The other parameters are as in accept_2.
 --
--- (x IN (SELECT ...)) IS TRUE finds its rows by a hash. As a join it would be a loop within a loop: the planner takes a
--- statement's own rows for few, and hundreds of events come at once.
+-- (x IN (SELECT ...)) IS TRUE forces a hash lookup. A join would use a nested loop, because the planner expects few
+-- rows from a CTE even when the batch has hundreds of events.
 CREATE OR REPLACE FUNCTION {schema}.publish_2(env text, heads text, ids bytea, hashes bytea, payloads bytea, ends int[],
                                               calls int[], path text, producer text, mode int DEFAULT 0,
                                               ceilings boolean DEFAULT true)
@@ -28,7 +28,7 @@ DECLARE
   over     record;
   flagged  bigint := 0;
   made_calls int[];
-  made_events bigint[];                    -- the new deliveries: events, numbers, IDs
+  made_events bigint[];                    -- event seqs, delivery seqs and IDs of the new deliveries
   made_seqs   bigint[];
   made_ids    bytea[];
 BEGIN
@@ -125,7 +125,7 @@ BEGIN
         INTO known, verdicts
         FROM ROWS FROM (unnest(dealt), json_to_recordset(heads::json) AS (type text)) WITH ORDINALITY i (seq, type, o)
         LEFT JOIN {schema}.known_events_1(ids) x ON x.o = i.o;
-        -- gone: retention took the row that was in the way.
+        -- gone: ledger retention has since deleted the existing row, so retry the insert.
         IF EXISTS (SELECT 1 FROM unnest(verdicts, calls) v (decided, call)
                    WHERE v.decided = 'gone' OR (v.decided = 'conflict' AND v.call <> ALL (refused))) THEN
           opposed := ARRAY(SELECT v.o FROM unnest(verdicts) WITH ORDINALITY v (decided, o) WHERE v.decided = 'conflict');
@@ -166,7 +166,7 @@ BEGIN
   IF mode & 2 = 2 THEN
     PERFORM pg_notify('{schema}', '');
   END IF;
-  -- In a caller's transaction the library counts, since that may be rolled back.
+  -- The application's transaction may roll back, so the Python library counts its rejections instead.
   IF turned <> '{}' AND path <> 'connection' THEN
     PERFORM {schema}.count_rejections_1('too_much_waiting', cardinality(turned));
   END IF;
@@ -183,14 +183,14 @@ BEGIN
     ORDER BY u.o;
     RETURN;
   END IF;
-  -- A repeat is noted with every delivery that the first publish made.
+  -- Record a duplicate or conflict against every delivery of the first publish.
   PERFORM {schema}.note_repeats_1(array_agg(d.seq ORDER BY u.o, d.seq), array_agg(u.decided ORDER BY u.o, d.seq),
                                   now_us, publish_2.path, publish_2.producer)
   FROM unnest(known, verdicts, calls) WITH ORDINALITY u (seq, decided, call, o)
   JOIN {schema}.deliveries_of_1(known) d ON d.event_seq = u.seq
   WHERE u.decided = 'conflict' OR (u.decided = 'duplicate' AND u.call <> ALL (refused))
   HAVING count(*) > 0;
-  -- One that went to nobody has no delivery to be noted with.
+  -- An event without deliveries has nothing to record a conflict against, so only count it.
   INSERT INTO {schema}.rejection AS r (code, session, count)
   SELECT 'conflict', pg_backend_pid(), count(*)
   FROM unnest(known, verdicts) u (seq, decided)
@@ -229,8 +229,8 @@ BEGIN
 END
 $$;
 
--- Whether an event filter (domain/event_filter.py) wants the event type. As many dots on both sides leave none
--- for a % to swallow, so LIKE compares segment by segment; an open filter (.**) without another * is a prefix.
+-- Return whether an event type matches a filter (domain/event_filter.py). If both have the same number of dots, %
+-- cannot match a dot, so LIKE compares segment by segment. A filter ending in .** with no other * is a prefix match.
 CREATE OR REPLACE FUNCTION {schema}.filter_matches(filter text, event_type text) RETURNS boolean
 LANGUAGE sql IMMUTABLE PARALLEL SAFE AS $$
   SELECT CASE

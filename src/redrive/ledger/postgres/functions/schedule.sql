@@ -1,5 +1,5 @@
--- Ask for one run of a schedule, from any language. at: the due time that the run is for, to the second; however often it
--- is asked for, it runs once. decision: requested (a worker will start it), or run, with its delivery.
+-- Request one run of a schedule. at is the run's due time, truncated to seconds, and each due time runs only once.
+-- decision is requested (a worker will start it) or run (delivery_id identifies the job).
 CREATE OR REPLACE FUNCTION {schema}.run_schedule(schedule text, at timestamptz DEFAULT NULL,
                                                  environment text DEFAULT NULL)
 RETURNS TABLE (decision text, delivery_id text) LANGUAGE plpgsql ROWS 1 AS $$
