@@ -1,9 +1,8 @@
-"""Whether the audit chain is whole, and checkpoints of it.
+"""Verification and checkpoints of the audit log's hash chain.
 
-The digest of each entry covers the one before it, so that the chain by itself shows what was edited, removed, moved or
-put in. Two things it cannot show: that its end was cut off, and that all of it was written anew, digests included. A
-checkpoint shows them: the number and digest of the last entry at some time, kept where nobody who can write to the
-ledger can.
+Each entry's digest covers the previous digest, so the chain reveals edited, removed, reordered and inserted entries. It
+cannot reveal truncation or a complete rewrite with new digests. Checkpoints detect those two cases. A checkpoint holds
+the number and digest of the latest entry, and must be stored where the ledger's writers cannot change it.
 """
 
 from __future__ import annotations
@@ -30,21 +29,21 @@ _LOWEST: Final = -(2**63)
 
 
 class Damage(enum.StrEnum):
-    """What was done to a chain."""
+    """The kind of tampering found in the audit log."""
 
     EDITED = "edited"
     REMOVED = "removed"
     REORDERED = "reordered"
     INSERTED = "inserted"
     TRUNCATED = "truncated"
-    """Its end was cut off."""
+    """The latest entries were removed."""
     REWRITTEN = "rewritten"
-    """It agrees with itself, and not with a checkpoint."""
+    """The chain is internally consistent but does not match a checkpoint."""
 
 
 @dataclass(frozen=True, slots=True)
 class Wrong(Record):
-    """The first entry that is wrong, and how."""
+    """The first invalid audit entry and the kind of tampering found."""
 
     entry: int
     how: Damage
@@ -53,11 +52,11 @@ class Wrong(Record):
 
 @dataclass(frozen=True, slots=True)
 class Checkpoint:
-    """Where the chain ended at some time. As text it is one line: ``redrive-audit-1 prod 48326 TIME DIGEST``."""
+    """The head of the audit chain at a point in time. Its text form is ``redrive-audit-1 prod 48326 TIME DIGEST``."""
 
     environment: str
     entry: int
-    """The last one's number; 0 where there was none."""
+    """Number of the latest entry, or 0 if the log was empty."""
     at: int
     digest: bytes
 
@@ -66,7 +65,7 @@ class Checkpoint:
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Read one line. Raises :class:`InvalidInput`."""
+        """Parse a checkpoint's one-line text form. Raises :class:`InvalidInput` if it is malformed."""
         found = _LINE.fullmatch(" ".join(text.split()))
         try:
             if found is None:
@@ -82,28 +81,28 @@ class Checkpoint:
 
 @dataclass(frozen=True, slots=True)
 class ChainReport(Record):
-    """What a walk along the chain found."""
+    """The result of verifying the audit log's hash chain."""
 
     entries: int
     wrong: tuple[Wrong, ...]
-    """What the chain says of itself, then what the checkpoints say of it; empty where it is whole."""
+    """The first break in the chain, then the first checkpoint mismatch. Empty if the log is intact."""
     more: int
-    """Further entries that do not follow from the one before them."""
+    """Number of further breaks in the chain after the first."""
     checkpoint: str | None
-    """A new one, of where the chain ends now; None where something is wrong."""
+    """A new checkpoint for the latest entry, or None if verification failed."""
 
     @property
     def ok(self) -> bool:
-        """Whether it is whole, as far as can be known."""
+        """Whether no tampering was detected."""
         return not self.wrong
 
     def as_dict(self) -> dict[str, Any]:
-        """The record as JSON takes it."""
+        """Return the report as a JSON-serializable dictionary, including ``ok``."""
         return {"ok": self.ok, **Record.as_dict(self)}
 
 
 def read_checkpoints(text: str) -> list[Checkpoint]:
-    """One or more, each on its line. Raises :class:`InvalidInput`, which names the line, also where there is none."""
+    """Parse one checkpoint per line. Raises :class:`InvalidInput` if a line is malformed or the text is blank."""
     found = []
     for number, line in enumerate(text.splitlines(), 1):
         if line.strip():
@@ -117,7 +116,7 @@ def read_checkpoints(text: str) -> list[Checkpoint]:
 
 
 def checkpoint(ledger: Ledger) -> Checkpoint:
-    """Where the chain ends now; cheap, since it looks at nothing else."""
+    """Return a checkpoint for the latest audit entry, without verifying the chain."""
     rows = ledger.read_sync(lambda tx: tx.rows(sql("audit_last")))
     digest, entry = rows[0] if rows else (GENESIS, 0)
     return Checkpoint(ledger.environment, entry, ledger.estimate(), bytes(digest))
@@ -126,9 +125,9 @@ def checkpoint(ledger: Ledger) -> Checkpoint:
 def examine(
     ledger: Ledger, checkpoints: Iterable[Checkpoint] = (), progress: Callable[[int, int], None] | None = None
 ) -> ChainReport:
-    """Walk the whole chain and compare it with checkpoints, on a live ledger. Never writes.
+    """Verify the whole audit chain and compare it with checkpoints. Read-only and safe on a live ledger.
 
-    Raises :class:`EnvironmentMismatch` for a checkpoint of another environment's ledger.
+    Raises :class:`EnvironmentMismatch` if a checkpoint belongs to another environment.
     """
     kept = sorted(checkpoints, key=lambda one: one.entry)
     for one in kept:
@@ -177,13 +176,13 @@ def _span(first: int, last: int) -> str:
 
 
 def _diagnosed(ledger: Ledger, last: int, previous: bytes, number: int, row: list[Any], digest: bytes) -> Wrong:
-    """What was done where an entry does not follow from ``last``, the one before it."""
+    """Classify the tampering when an entry does not chain to its predecessor ``last``."""
     if number < 1:
         return Wrong(number, Damage.INSERTED, f"entry {number:,} was put in: the first one is 1")
     if number != last + 1:
         return Wrong(last + 1, Damage.REMOVED, f"{_span(last + 1, number - 1)} missing")
-    after = 0 if audit_digest(GENESIS, *row) == digest else None  # the entry that this one was written after
-    following = None  # the entry that was written after the one before this
+    after = 0 if audit_digest(GENESIS, *row) == digest else None  # this entry's original predecessor
+    following = None  # the previous entry's original successor
     for other, *theirs, its in _rows(ledger):
         if audit_digest(its, *row) == digest:
             after = other
@@ -201,9 +200,10 @@ def _diagnosed(ledger: Ledger, last: int, previous: bytes, number: int, row: lis
 def _contradicted(
     kept: list[Checkpoint], digests: dict[int, bytes], numbers: dict[bytes, int], last: int
 ) -> Wrong | None:
-    """The first checkpoint that does not hold, and what that means.
+    """Find the first checkpoint that does not match the chain, and classify the tampering.
 
-    ``kept`` is in the order of their entries; ``digests`` and ``numbers`` say where these entries and digests are now.
+    ``kept`` is sorted by entry number. ``digests`` has the current digest of each checkpointed entry, and ``numbers``
+    has the current entry number of each checkpointed digest.
     """
     good = 0
     for one in kept:

@@ -1,4 +1,4 @@
-"""``redrive verify --repair-clock``: ledger time set back to where it should be, once and on record."""
+"""``redrive verify --repair-clock``: reset ledger time to the host clock and record that in the audit log."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from redrive.ledger.tx import Tx
 
 @dataclass(frozen=True, slots=True)
 class ClockRepair(Record):
-    """What :func:`repair_clock` did. ``repaired`` is False when ledger time was not ahead."""
+    """The result of :func:`repair_clock`. ``repaired`` is False if ledger time was not ahead."""
 
     repaired: bool
     before_at: int
@@ -27,13 +27,17 @@ class ClockRepair(Record):
 
 
 def repair_clock(ledger: Ledger, actor: str, reason: str | None = None, *, force: bool = False) -> ClockRepair:
-    """Set ledger time to this host's, where it has run ahead; the act is audited.
+    """Reset ledger time to the host clock if it is ahead, and record that in the audit log.
 
-    Ledger time runs ahead after a host's clock was wrong for a while, and never comes back by itself. Leases,
-    retries and deadlines that were written meanwhile keep the times they were given; schedules, retention, limits and
-    releases go on from the time that it is, and what answers had closed is tried again. Every process remembers ledger
-    time, so all workers must have been stopped: raises :class:`~redrive.errors.Conflict` while one still runs on this
-    host, unless ``force``; and :class:`~redrive.errors.InvalidInput` where ledger time is the database server's clock.
+    Ledger time never moves backwards, so it stays ahead after a host's clock was temporarily wrong. Existing leases,
+    retries and deadlines keep their timestamps. Schedules, retention, limits and replays continue from the corrected
+    time, and destinations blocked by their responses are tried again.
+
+    Stop all workers first, because every process caches ledger time.
+
+    Raises:
+        Conflict: A worker is running on this host and ``force`` is false.
+        InvalidInput: Ledger time comes from the database server's clock.
     """
 
     def operation(tx: Tx, now: int, host: int) -> ClockRepair:
@@ -46,7 +50,7 @@ def repair_clock(ledger: Ledger, actor: str, reason: str | None = None, *, force
                 param="workers",
                 hint="stop all workers, repair, and start them again",
             )
-        # The audit row bears the time that was; it explains everything written until then.
+        # The audit entry uses the old time, so that verification accepts all timestamps up to it.
         append_audit(tx, now, actor, CLOCK_REPAIRED, CLOCK, reason, str(now), str(host))
         tx.run(sql("clock_set"), (host,))
         tx.run(sql("maintenance_set_back"), (host,))

@@ -1,4 +1,4 @@
-"""What a dead letter says, held against the attempts that it tells of. Pure."""
+"""Pure checks of a dead letter against the attempts that it summarizes."""
 
 from __future__ import annotations
 
@@ -18,8 +18,10 @@ def borne_out(
     *,
     brought_back: bool,
 ) -> Iterator[Finding]:
-    """Findings about the dead letter of one generation. ``said`` is what else is known of it; ``brought_back``: a later
-    generation was attempted, or may be.
+    """Yield the inconsistencies in one generation's dead letter.
+
+    ``said`` has additional expected field values. ``brought_back`` is true if a later generation exists and was not
+    withdrawn.
     """
     want: dict[str, object] = {
         "handler": facts.handler,
@@ -52,5 +54,5 @@ def borne_out(
 
 
 def counted(attempts: Sequence[Attempt]) -> int:
-    """How many of them the budget counts: not those that were told to wait."""
+    """Count the attempts that use up the retry budget, which excludes rate-limited ones."""
     return sum(not a.flags & Flag.TOLD_TO_WAIT for a in attempts)

@@ -1,6 +1,6 @@
-"""One delivery's entries, folded, and compared with its state row. Pure: rows in, findings out.
+"""Recompute a delivery's state from its history and compare it with the stored state. Performs no I/O.
 
-Which columns of ``delivery_state`` must equal what is listed in :mod:`redrive.ledger.integrity.verify`.
+:mod:`redrive.ledger.integrity.verify` lists the expected value of each ``delivery_state`` column.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ def _share(tenant: str) -> int:
 
 
 class Fold:
-    """The entries of one delivery, and each rule as a method that yields its findings."""
+    """The consistency rules for one delivery. Each rule is a method that yields its violations."""
 
     def __init__(self, entries: Entries, policies: Mapping[int, Policy], times: Times) -> None:
         self.e = entries
@@ -72,10 +72,10 @@ class Fold:
         self.last = entries.attempts[-1] if entries.attempts else None
         self.deferred = [t for t in entries.transitions if t.kind in _DEFERRALS]
         self.withdrawn = {t.generation for t in entries.transitions if t.kind == "withdrawn"}
-        """Generations that ended without an attempt, and left the dead letter before them open."""
+        """Generations withdrawn before their first attempt, which reopened the previous dead letter."""
 
     def findings(self) -> Iterator[Finding]:
-        """Every rule's findings."""
+        """Yield the violations of all rules."""
         for rule in (
             self.grant,
             self.numbering,
@@ -221,7 +221,7 @@ class Fold:
                 yield Finding("terminal", f"{t.kind} was the end, and more attempts or a generation followed")
 
     def _end(self, generation: int) -> Disposition | None:
-        """How a generation ended by its attempts and transitions, or None while it has not."""
+        """Return a generation's final state according to its history, or None if it has not ended."""
         for t in self.e.transitions:
             if t.generation == generation and t.kind in _ENDS:
                 return _ENDS[t.kind]
@@ -231,7 +231,7 @@ class Fold:
         if attempts and attempts[-1].next_at is None:
             return Disposition.DEAD
         if self.state.deferrals and any(d.generation == generation for d in self.e.dead):
-            return Disposition.DEAD  # a deferral that no longer fitted before the deadline leaves only this
+            return Disposition.DEAD  # a deferral past the deadline leaves only a dead letter
         return None
 
     def disposition(self) -> Iterator[Finding]:
@@ -266,7 +266,7 @@ class Fold:
             yield Finding("dead_letter", f"a dead letter of generation {generation}, which was never opened")
 
     def available(self) -> Iterator[Finding]:
-        """Exact where an entry says it; after coalesced deferrals, the least that it can be."""
+        """Check ``available_at`` exactly if the history records it, or against a lower bound after deferrals."""
         have = self.state.available_at
         want: int | None = self.facts.first_due_at if self.latest == 0 else None
         least = self.grants[-1].opened_at if self.latest else 0
@@ -294,8 +294,10 @@ class Fold:
         return max(marks)[2] if marks else None
 
     def _ambiguous(self, have: int) -> int:
-        """Up to 0.3.0 only an unknown outcome left a doubt; where something else did, both are right. A redrive also
-        notes what no retry goes by, such as an answer 500.
+        """Return the expected ``ambiguous`` flag, preferring the stored value ``have`` if several are valid.
+
+        Up to 0.3.0, only an unknown outcome set the flag. A replay also sets it for outcomes that retries do not treat
+        as ambiguous, such as a 500 response.
         """
         ambiguous = earlier = noted = 0
         for a in self.e.attempts:
@@ -341,7 +343,7 @@ class Fold:
             ("cancel", "cancel_requested", int(cancel)),
             ("route", "route", route),
             ("route", "flow", flow),
-            # A release that knew of no shares left it empty.
+            # Releases before 0.3.0 stored 0 here.
             ("route", "share", self.state.share and _share(facts.tenant)),
         ):
             have = getattr(self.state, name)
@@ -349,7 +351,7 @@ class Fold:
                 yield Finding(rule, f"{name} is {have!r}, the entries say {want!r}")
 
     def deferrals(self) -> Iterator[Finding]:
-        """Coalesced as they are, deferrals can be counted: a run goes on until an entry has another fence."""
+        """Check the deferral counts. One entry covers consecutive deferrals up to the next entry's fencing token."""
         before = 0
         for a in self.e.attempts:
             yield from self._series(before, a.fence)

@@ -1,45 +1,50 @@
-"""``redrive verify``: fold the ledger's entries and compare them with every delivery's state, on a live file.
+"""``redrive verify``: recompute every delivery's state from its history and compare it with the stored state.
 
-An entry is the delivery's own row (accepted, generation 0), a generation row, an attempt row, a transition, a
-dead letter, or the open-lease columns of the state row (``leased_by``, ``leased_until``, ``started_at``). Each
-chunk of deliveries is read in one snapshot, so that workers may go on meanwhile.
+The history consists of the delivery row (generation 0), later generations, attempts, transitions, dead letters, and the
+lease columns of the state row (``leased_by``, ``leased_until``, ``started_at``). Each chunk of deliveries is read in
+one snapshot, so workers can keep running.
 
-The columns of ``delivery_state`` that must equal the fold, and the rule that says so:
+These columns of ``delivery_state`` are checked:
 
 ==================== =========== ==============================================================================
-column               rule        what the entries say
+column               rule        expected value
 ==================== =========== ==============================================================================
-``disposition``      disposition how the latest generation ended; else ``leased`` under a lease, else ``waiting``
-``generation``       grant       the latest generation row's, or 0
-``max_attempts``     grant       what the latest generation was granted
-``deadline_at``      grant       what the latest generation was granted, and every ``age_extended`` of it since
-``attempt``          attempt     counted attempts of the latest generation, and 1 for an open lease
-``fence``            fence       attempts of all generations, deferrals on them and on the row, 1 for an open lease
-``deferrals``        fence       leases after the last attempt's, but for the open one
-``own_faults``       deferrals   of those, the ones whose transition says ``own_fault``
-``available_at``     available   the last ``next_at``, or ``first_due_at``; after deferrals not before their wait
-``lane``             lane        ``retry`` after a scheduled retry; else ``redrive`` from generation 1, or ``fresh``
-``hold``             hold        the last of ``first_hold``, held, released, deferred, attempt; none when not waiting
-``last_category``    category    that of the last attempt, deferral, expiry or accepted late report
-``ambiguous``        ambiguous   an attempt that may have taken effect, and no success or ``ruled_out`` since
-``cancel_requested`` cancel      whether a cancel request is among the transitions
+``disposition``      disposition final state of the latest generation; otherwise ``leased`` or ``waiting``
+``generation``       grant       number of the latest generation row, or 0
+``max_attempts``     grant       attempt limit of the latest generation
+``deadline_at``      grant       deadline of the latest generation, plus its ``age_extended`` entries
+``attempt``          attempt     counted attempts of the latest generation, plus 1 if leased
+``fence``            fence       attempts and deferrals of all generations, plus 1 if leased
+``deferrals``        fence       leases since the last attempt, excluding the current lease
+``own_faults``       deferrals   deferrals since the last attempt with category ``own_fault``
+``available_at``     available   last ``next_at``, or ``first_due_at``; after a deferral, at least its delay
+``lane``             lane        ``retry`` after a scheduled retry; else ``redrive`` if replayed, or ``fresh``
+``hold``             hold        ``first_hold``, or the last hold, release, deferral or attempt; 0 unless waiting
+``last_category``    category    category of the last attempt, deferral, expiry or accepted late outcome
+``ambiguous``        ambiguous   an attempt may have taken effect, with no later success or ``ruled_out``
+``cancel_requested`` cancel      the transitions include a cancellation request
 ``route``, ``flow``  route       derived from handler, envelope version, destination and tenant
-``share``            route       derived from the tenant; 0 where a release before 0.3.0 accepted the delivery
+``share``            route       derived from the tenant; 0 if enqueued by a release before 0.3.0
 ==================== =========== ==============================================================================
 
-``priority`` has no other entry; a CHECK bounds it. ``stage`` is a hint to claims, and says nothing that the other
-columns do not say. Opening a generation changes ``disposition``, ``generation``,
-``attempt``, ``max_attempts``, ``deadline_at``, ``available_at``, ``lane`` and ``hold``, and no other column.
+``priority`` has no history and is bounded by a CHECK constraint. ``stage`` is only a hint for claims. Starting a
+generation changes only ``disposition``, ``generation``, ``attempt``, ``max_attempts``, ``deadline_at``,
+``available_at``, ``lane`` and ``hold``.
 
-Further rules: *identity* (identity, delivery and state are one to one, nothing hangs in the air; of what retention
-took, the identity alone is left, and says so), *numbering*
-(1..k without a gap in each generation), *budget* (k within what was granted), *age* (nothing starts or is
-scheduled at or past its deadline), *early* (nothing starts before it is due), *terminal* (the end is the end),
-*dead_letter* (one for each generation that ended badly, and what it says; none for one that was taken back before an
-attempt), *lease*, *clock* (nothing is of the future), *repeat*, *receiver_duplicate* (each destination's count equals
-its flagged attempts), *event*, *payload* (bytes equal their hash), *policy*, *audit* (the chain), and on request *file*
-(what the database finds wrong with its own storage). Where the clock was set back by
-:func:`~redrive.ledger.integrity.clock_repair.repair_clock`, times that the audit row explains are not reported.
+The other rules are:
+
+- *identity*: identity, delivery and state rows match one to one, with no orphans. A purged delivery leaves only an
+  identity row that is marked as purged.
+- *numbering*, *budget*: each generation's attempts are numbered from 1 without gaps, up to its limit.
+- *age*, *early*: no attempt starts or is scheduled at or after the deadline, and none starts before it is due.
+- *terminal*: nothing follows a final state.
+- *dead_letter*: each failed generation has one matching dead letter. A withdrawn generation has none.
+- *clock*: no timestamp is in the future, unless an audited :func:`~redrive.ledger.integrity.clock_repair.repair_clock`
+  explains it.
+- *receiver_duplicate*: each destination's counter equals the number of its flagged attempts.
+- *lease*, *repeat*, *event*, *policy*: these rows are complete and consistent.
+- *payload*, *audit*: payloads match their hashes, and the audit hash chain is intact.
+- *file*: the database's own integrity check passes. This runs only on request.
 """
 
 from __future__ import annotations
@@ -75,37 +80,37 @@ from redrive.ledger.tables.history import (
 from redrive.ledger.tx import Row, Tx
 
 MAX_PROBLEMS: Final = 200
-"""Problems that a report lists; further ones are counted."""
+"""Maximum number of problems listed in a report. The rest are only counted."""
 
 _PAYLOAD_BYTES: Final = 4 * 1024 * 1024
 Progress = Callable[[int, int], None]
-"""Receives how far it is, of how much."""
+"""A progress callback that receives the amount of work done and the total."""
 
 
 @dataclass(frozen=True, slots=True)
 class Problem(Record):
-    """One rule that does not hold."""
+    """One violation of a consistency rule."""
 
     delivery: str | None
-    """``dlv_...``; None where it is not about one delivery."""
+    """The delivery ID (``dlv_...``), or None if the problem is not specific to one delivery."""
     rule: str
     message: str
 
 
 @dataclass(frozen=True, slots=True)
 class Report(Record):
-    """What a verification found."""
+    """The result of verifying the ledger."""
 
     checked: int
-    """Deliveries."""
+    """Number of deliveries checked."""
     problems: tuple[Problem, ...]
-    """The first :data:`MAX_PROBLEMS`."""
+    """The first :data:`MAX_PROBLEMS` problems found."""
     total: int
-    """All problems."""
+    """Total number of problems found."""
 
     @property
     def ok(self) -> bool:
-        """Whether every rule holds."""
+        """Whether no problems were found."""
         return not self.total
 
 
@@ -122,14 +127,14 @@ class _Found:
 
 @dataclass(slots=True)
 class _Chunk:
-    """What one snapshot holds of a range of deliveries."""
+    """All rows for a range of deliveries, read in one snapshot."""
 
     last: int
     times: Times
     policies: dict[int, Policy]
     identities: dict[int, tuple[bytes, bytes]]
     purged: dict[int, int]
-    """When retention took the delivery of an identity."""
+    """Purge time of each purged delivery, by seq."""
     facts: dict[int, Facts]
     states: dict[int, State]
     attempts: dict[int, list[Attempt]]
@@ -139,13 +144,13 @@ class _Chunk:
     repeats: dict[int, list[tuple[int, int, str]]]
     totals: dict[int, tuple[int, int]]
     racing: bool
-    """Whether repeats are listed by many transactions at a time."""
+    """Whether concurrent transactions can record duplicate enqueues."""
     broken: dict[int, str]
-    """Payloads that are not what their identity says."""
+    """Error messages for payloads that do not match their hash, by seq."""
 
     @property
     def tombstones(self) -> set[int]:
-        """Identities of deliveries that retention took, of which nothing else is left."""
+        """The seqs of purged deliveries that have only an identity row left."""
         left: list[Mapping[int, Any]] = [self.facts, self.states, self.attempts, self.generations, self.dead]
         left += [self.transitions, self.repeats, self.totals]
         return self.purged.keys() - set().union(*left)
@@ -158,10 +163,10 @@ def verify(
     *,
     quick_check: bool = False,
 ) -> Report:
-    """Check every rule on the page above; never writes, and never blocks a worker.
+    """Check all rules listed in the module docstring, without writing or blocking workers.
 
-    ``chunk`` is how many deliveries are read in one snapshot. ``quick_check`` also asks the database to check its
-    own storage, where it can: SQLite does, in one snapshot that lasts as long as reading the whole file.
+    ``chunk`` is the number of deliveries read per snapshot. ``quick_check`` also runs the database's own integrity
+    check, if it has one. On SQLite, that holds one snapshot open while it reads the whole file.
     """
     if chunk < 1:
         raise InvalidInput("chunk must be 1 or more", param="chunk")
@@ -185,7 +190,7 @@ def verify(
     while last is not None:
         last, passed = ledger.read_sync(lambda tx, last=last: _orphans(tx, last, chunk, found))  # type: ignore[misc]
         tombstones += passed
-    # The attempts of what retention took are gone, and still counted; its tombstones may be gone too.
+    # The counters include attempts of purged deliveries, whose tombstones may have been deleted too.
     tombstones += ledger.read_sync(lambda tx: tx.rows(sql("retention_state"))[0][2])
     _receiver_duplicates({} if tombstones else counted, flagged, ledger.read_sync(_duplicate_counts), found)
     after = 0
@@ -250,7 +255,7 @@ def _read(tx: Tx, after: int, chunk: int, top: int) -> _Chunk:
 
 
 def _batches(lengths: Sequence[tuple[int, int]]) -> Iterator[tuple[int, int]]:
-    """Ranges of keys whose payloads are read at once: a bounded number of bytes, or a single one."""
+    """Yield key ranges whose payloads fit in one read. An oversized payload gets a range of its own."""
     first: int | None = None
     last = held = 0
     for key, length in lengths:
@@ -271,7 +276,7 @@ def _payloads(tx: Tx, part: _Chunk) -> None:
             continue
         shared = facts.event_seq is not None
         if shared and facts.content_type == facts.event_content_type:
-            # The event's own bytes are compared with its hash once, however many share them.
+            # A shared event payload is hashed only once, in _events.
             if facts.event_hash != known[1]:
                 part.broken[seq] = "the event's payload is not what its identity was derived with"
         elif not shared or facts.event_hash is not None:
@@ -283,7 +288,7 @@ def _payloads(tx: Tx, part: _Chunk) -> None:
 
 
 def _check(part: _Chunk, found: _Found) -> int:
-    """Hold a chunk against the rules; the number of deliveries in it."""
+    """Check a chunk against the rules and return the number of deliveries in it."""
     whole = part.identities.keys() & part.facts.keys() & part.states.keys()
     tables: dict[str, Any] = {
         "identity": part.identities,
@@ -340,7 +345,10 @@ def _name(part: _Chunk, seq: int) -> str:
 
 
 def _orphans(tx: Tx, after: bytes, chunk: int, found: _Found) -> tuple[bytes | None, int]:
-    """Where identities are not read by seq: the next chunk of them, by ID. The last ID, and how many are tombstones."""
+    """Check the next chunk of identity rows for orphans. Return the last ID and the number of tombstones.
+
+    Only PostgreSQL needs this pass, because its identity rows are not scanned by seq.
+    """
     if tx.dialect == "sqlite":
         return None, 0
     steady(tx)
@@ -356,7 +364,7 @@ def _orphans(tx: Tx, after: bytes, chunk: int, found: _Found) -> tuple[bytes | N
 
 
 def _events(tx: Tx, after: int, chunk: int, found: _Found) -> int:
-    """Check the next chunk of events; the last one's number, or 0 when there are none left."""
+    """Check the next chunk of events. Return the last event's number, or 0 if there are no more."""
     steady(tx)
     times = _times(tx)
     rows = tx.rows(sql("verify_event"), (after, chunk))
@@ -369,7 +377,7 @@ def _events(tx: Tx, after: int, chunk: int, found: _Found) -> int:
         elif length or deliveries:
             text = f"{name}: retention took its payload, and {length} bytes and {deliveries} deliveries are there"
             found.add(None, "event", text)
-        # Retention takes deliveries one by one, and the payload with the last.
+        # Retention deletes deliveries individually, and deletes the payload with the last one.
         if fan_out != deliveries and not (fan_out > deliveries and (taken or purged_at is not None)):
             found.add(None, "event", f"{name} was fanned out to {fan_out}, and has {deliveries} deliveries")
         if times.future(accepted_at):
@@ -383,12 +391,12 @@ def _events(tx: Tx, after: int, chunk: int, found: _Found) -> int:
 
 
 def _duplicate_counts(tx: Tx) -> dict[str, int]:
-    """What the ledger has counted of each destination: attempts that its receiver called duplicates."""
+    """Return each destination's counter of attempts that the receiver reported as duplicates."""
     return dict(tx.rows(sql("receiver_duplicates")))
 
 
 def _count_flagged(part: _Chunk, flagged: dict[str, int]) -> None:
-    """Add the attempts of a chunk that say so themselves."""
+    """Add the chunk's receiver-reported duplicates to ``flagged``, by destination."""
     for seq, attempts in part.attempts.items():
         count = sum(bool(attempt.flags & Flag.RECEIVER_DUPLICATE) for attempt in attempts)
         if count and seq in part.facts:
@@ -397,7 +405,7 @@ def _count_flagged(part: _Chunk, flagged: dict[str, int]) -> None:
 
 
 def _receiver_duplicates(before: dict[str, int], flagged: dict[str, int], after: dict[str, int], found: _Found) -> None:
-    """Attempts were read while more ended: there are no fewer than were counted before, nor more than after."""
+    """Check that the flagged attempts lie between the counter values read before and after the scan."""
     for name in sorted(flagged.keys() | after.keys()):
         low, count, high = before.get(name, 0), flagged.get(name, 0), after.get(name, 0)
         if not low <= count <= high:

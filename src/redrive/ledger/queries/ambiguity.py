@@ -1,4 +1,4 @@
-"""Whether deliveries' effects may exist, as :mod:`redrive.domain.effect` judges it, for many of them at once."""
+"""Determine in bulk whether deliveries may have taken effect, using the rules in :mod:`redrive.domain.effect`."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from redrive.ledger.tx import Row, Tx
 View = TypeVar("View", DeliveryView, DeadLetterView)
 CONFIRMED: Final = "confirmed"
 REPORTS: Final = (*(f"{when}_{kind}" for when in ("late", "evidence") for kind in sorted(SUCCESS)), CONFIRMED)
-"""Transitions that record a success after its lease had ended: by its worker, or by a person who has asked."""
+"""Transition kinds that record a success after the lease ended, reported by the worker or confirmed by an operator."""
 
 
 def verdicts(tx: Tx, seqs: Sequence[int]) -> dict[int, tuple[list[Row], Verdict]]:
-    """What the attempts of many deliveries showed (``tried``), and what that says of their effects."""
+    """Return each delivery's attempts (rows of ``tried``) and the verdict on whether it took effect, by seq."""
     wanted = (json.dumps(seqs),)
     tried = {seq: list(rows) for seq, rows in groupby(tx.rows(sql("tried"), wanted), itemgetter(0))}
     reported = {seq for (seq,) in tx.rows(sql("reported_late"), wanted)}
@@ -32,9 +32,7 @@ def verdicts(tx: Tx, seqs: Sequence[int]) -> dict[int, tuple[list[Row], Verdict]
 
 
 def judged(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
-    """Views of deliveries, each after its seq, with what their attempts say: whether an effect may exist, and the last
-    exception or status. The views are completed where they are.
-    """
+    """Fill in ``effect``, ``ambiguous``, ``last_error`` and ``last_status`` in place, given (seq, view) pairs."""
     if not found:
         return []
     known_of = verdicts(tx, [seq for seq, _ in found])
@@ -43,16 +41,17 @@ def judged(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
         rows, verdict = known_of[seq]
         category = view.last_category if isinstance(view, DeliveryView) else view.category
         last = next((row for row in reversed(rows) if row[1] <= view.generation), None)
-        status, error = last[6:8] if last is not None and last[4] == category else (None, None)  # else put off since
+        # A different category means that the delivery was deferred after its last attempt.
+        status, error = last[6:8] if last is not None and last[4] == category else (None, None)
         known = (verdict, verdict is Verdict.IN_DOUBT, error, status)
         for name, value in zip(("effect", "ambiguous", "last_error", "last_status"), known, strict=True):
-            object.__setattr__(view, name, value)  # it was made for this; a copy of each takes longer than all else
+            object.__setattr__(view, name, value)  # the view is not shared yet, and copying would dominate the cost
         views.append(view)
     return views
 
 
 def effect_of(attempts: Iterable[AttemptView], entries: Iterable[TimelineEntry]) -> Effect:
-    """The same from a delivery's history."""
+    """Determine from a delivery's attempts and timeline whether it may have taken effect."""
     tried = [
         Tried(a.generation, a.number, a.outcome, a.category, sum(Flag[word.upper()] for word in a.flags), a.status)
         for a in attempts

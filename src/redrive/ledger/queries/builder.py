@@ -1,8 +1,7 @@
-"""The search for deliveries as one statement, started from where the fewest rows have to be looked at.
+"""Build the delivery search query, driven by the table or index that scans the fewest rows.
 
-Where to start is said outright: statistics that were taken while the ledger was small must not decide it. On SQLite
-by ``INDEXED BY``; on PostgreSQL by an order that one index alone can give, and by lateral subqueries, which are never
-moved in front of what they look up.
+The access path is forced, because planner statistics may date from when the ledger was small. SQLite uses ``INDEXED
+BY``. PostgreSQL uses a sort order that only one index provides, and lateral subqueries to fix the join order.
 """
 
 from __future__ import annotations
@@ -33,20 +32,20 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 LIVE_DRIVES: Final = 200_000
-"""Live deliveries up to which a search for live ones starts from them; beyond, they are found by age."""
+"""Maximum number of unfinished deliveries for which a search uses their index. Above it, the scan is newest first."""
 LEASE_US: Final = 3_600_000_000
-"""No lease lasts longer."""
+"""Maximum duration of a lease."""
 Start = Literal["seq", "tenant", "destination", "event", "dead", "leased", "live"]
-# In the text, not parameters: only so is a partial index known to apply.
+# Inlined as literals, because the planner cannot match a partial index against a parameter.
 _ZERO: Final = sa.literal(0, literal_execute=True)
 _ONE: Final = sa.literal(1, literal_execute=True)
 _NO_MERGE: Final[sa.ColumnElement[int]] = sa.literal_column("0")
-"""``OFFSET 0``: PostgreSQL plans the subquery by itself."""
+"""``OFFSET 0``, which stops PostgreSQL from flattening a subquery."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Wanted:
-    """A search, taken apart: clauses by the table that they look at."""
+    """A search's access path and its clauses, grouped by table."""
 
     start: Start
     deliveries: list[Clause]
@@ -56,13 +55,13 @@ class _Wanted:
     destination: str | None
     low: int | None
     high: int | None
-    """Seqs: ``low`` or later, below ``high``."""
+    """Exclusive upper bound on seq. ``low`` is the inclusive lower bound."""
 
 
 def delivery_statement(tx: Tx, filters: DeliveryFilter, before: int | None, limit: int) -> Select | None:
-    """The deliveries that match, newest first: ``limit`` of them below ``before``, and one more.
+    """Build the query for up to ``limit + 1`` matching deliveries with a seq below ``before``, newest first.
 
-    None when the filters contradict each other or name an event or key that is not there.
+    Returns None if the filters contradict each other.
     """
     wanted = _wanted(tx, filters, before)
     return None if wanted is None else _statement(tx, wanted, limit)
@@ -71,7 +70,7 @@ def delivery_statement(tx: Tx, filters: DeliveryFilter, before: int | None, limi
 def bounded_statement(
     tx: Tx, filters: DeliveryFilter, before: int | None, limit: int, most: int
 ) -> tuple[Select | None, int | None]:
-    """The same, looking at ``most`` deliveries at most; and where to go on if that was not all of them."""
+    """Build a search that scans at most ``most`` deliveries. Also return the seq to continue from, if any remain."""
     wanted = _wanted(tx, filters, before)
     if wanted is None:
         return None, None
@@ -85,8 +84,9 @@ def _statement(tx: Tx, wanted: _Wanted, limit: int) -> Select:
 
 
 def _edge(tx: Tx, wanted: _Wanted, most: int) -> int | None:
-    """The lowest of the first ``most`` seqs that a search walks through; None where there are no more, and where it
-    starts from what is live or dead.
+    """Return the lowest of the first ``most`` seqs that a search scans.
+
+    Returns None if no rows lie beyond it, or if the search is driven by an event or by unfinished or dead deliveries.
     """
     d = delivery.c
     if wanted.start == "seq":
@@ -104,7 +104,7 @@ def _edge(tx: Tx, wanted: _Wanted, most: int) -> int | None:
 
 
 def view_columns(d: Any, s: Any, e: Any, policy: Any, name: Any) -> list[sa.ColumnElement[Any]]:
-    """What DeliveryView.from_row reads, in its order, from each table's columns."""
+    """Return the columns that ``DeliveryView.from_row`` expects, in order."""
     return [
         *(d.delivery_id, d.handler, d.tenant, d.scope, d.destination, d.key, e.event_id, e.event_type, e.event_key),
         *(s.disposition, s.hold, s.generation, s.attempt, s.max_attempts, s.deadline_at, s.available_at, s.fence),
@@ -124,7 +124,7 @@ def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None) -> _Wanted | No
         states.append(s.last_category == filters.category)
     events += of_types(tx, event.c.event_type, filters)
     dispositions = set(Disposition) if filters.dispositions is None else set(filters.dispositions)
-    # hold + 0, disposition + 0: rows are found by what leads to them, not through an index on live or held ones.
+    # Hide hold and disposition from the planner, so that their partial indexes do not replace the chosen access path.
     hold = unindexed(tx, s.hold)
     if filters.held is not None:
         states.append(hold != int(Hold.NONE) if filters.held else hold == int(Hold.NONE))
@@ -174,7 +174,7 @@ def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None) -> _Wanted | No
 
 def _start(tx: Tx, filters: DeliveryFilter, dispositions: set[Disposition]) -> Start:
     if dispositions == {Disposition.DEAD}:
-        # Each dead delivery has one dead letter that nothing has brought back, and dead letters are few.
+        # Each dead delivery has exactly one dead letter that has not been replayed, and that table is small.
         return "dead"
     if dispositions == {Disposition.LEASED}:
         return "leased"
@@ -191,7 +191,7 @@ def _plus(column: sa.Column[Any]) -> sa.ColumnElement[Any]:
 
 
 def unindexed(tx: Tx, column: sa.Column[Any]) -> sa.ColumnElement[Any]:
-    """The same value, and no index on the column will be looked for."""
+    """Wrap a column in a no-op expression so that the planner cannot use its indexes."""
     if tx.dialect == "sqlite":
         return _plus(column)
     if isinstance(column.type, sa.Text):
@@ -240,7 +240,7 @@ def _on_sqlite(wanted: _Wanted) -> Select:
 
 
 def beside(table: sa.Table, name: str, *clauses: Clause) -> Any:
-    """What a table says of the row at hand."""
+    """Build a lateral subquery that looks up rows of ``table`` for each outer row."""
     return sa.select(*table.c).where(*clauses).offset(_NO_MERGE).correlate_except(table).lateral(name)
 
 
@@ -268,7 +268,7 @@ def _on_postgres(tx: Tx, wanted: _Wanted) -> Select:
             order = [d[wanted.start], d.seq]
             where = [walk(order, [getattr(wanted, wanted.start)], wanted.low, wanted.high)]
         else:
-            # An event's few deliveries are sorted; by their key they would be looked for among all.
+            # Sort an event's few deliveries. Ordering by the bare key would scan the whole table.
             order = [d.seq if wanted.start == "seq" else d.seq + _ZERO]
             where = _within(d.seq if wanted.start == "seq" else order[0], wanted)
         where += wanted.deliveries
@@ -288,7 +288,7 @@ def _one(statement: Select, table: sa.Table) -> sa.ScalarSelect[Any]:
 
 
 def _live(tx: Tx, wanted: _Wanted) -> Any:
-    """Live rows, the newest first. ``seq + 0``: by their own index, then sorted, never along the key through all."""
+    """Select unfinished deliveries, newest first. ``seq + 0`` forces their partial index instead of the primary key."""
     place = state.c.seq + _ZERO
     clauses = [state.c.disposition <= _ONE, *wanted.states, *_within(place, wanted)]
     if wanted.start == "leased":

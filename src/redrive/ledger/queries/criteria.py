@@ -1,4 +1,4 @@
-"""What a search asks for. Kept apart from how it is asked, which takes SQLAlchemy: half of a command's start."""
+"""Search filters. They are separate from the queries because importing SQLAlchemy doubles CLI startup time."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def refuse_empty(filters: Mapping[str, object]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class DeliveryFilter:
-    """Which deliveries. None means any; times are microseconds UTC, ``until`` exclusive."""
+    """Filters for a delivery search. None matches any value. Timestamps are in microseconds UTC."""
 
     tenant: str | None = None
     scope: str | None = None
@@ -43,31 +43,31 @@ class DeliveryFilter:
     handler: str | None = None
     dispositions: Sequence[Disposition] | None = None
     held: bool | None = None
-    """Waiting and not offered to workers."""
+    """Whether the delivery is held, so that workers cannot claim it."""
     hold: Hold | None = None
     event_type: str | None = None
     event_key: str | None = None
-    """The producer's own event ID. With ``tenant`` it is found by its identity."""
+    """The event's idempotency key. Also set ``tenant`` for an indexed lookup."""
     key: str | None = None
-    """The delivery's key. With ``handler`` and ``tenant`` it is found by its identity."""
+    """The delivery's idempotency key. Also set ``handler`` and ``tenant`` for an indexed lookup."""
     category: str | None = None
-    """The last category."""
+    """Category of the delivery's latest outcome."""
     since: int | None = None
     until: int | None = None
-    """By when the delivery was first queued."""
+    """Exclusive upper bound on the enqueue time. ``since`` is the inclusive lower bound."""
     ambiguous: bool | None = None
-    """Whether an attempt may have taken effect unconfirmed."""
+    """Whether an attempt may have taken effect without being confirmed."""
     event_types: Sequence[str] | None = None
-    """Of events that one of these filters wants, as ``order.**``."""
+    """Event type patterns such as ``order.**``. At least one must match."""
     redrive: str | None = None
-    """Brought back by this redrive (``rdr_...``)."""
+    """ID of a replay (``rdr_...``) that requeued the delivery."""
     due_at: int | None = None
-    """Waiting, offered to workers, and due by then."""
+    """Match only waiting deliveries that are not held and are due by this time."""
 
 
 @dataclass(frozen=True, slots=True)
 class DeadFilter:
-    """Which dead letters. None means any; times are microseconds UTC, ``until`` exclusive."""
+    """Filters for a dead letter search. None matches any value. Timestamps are in microseconds UTC."""
 
     tenant: str | None = None
     scope: str | None = None
@@ -79,36 +79,36 @@ class DeadFilter:
     event_type: str | None = None
     since: int | None = None
     until: int | None = None
-    """By when the generation died."""
+    """Exclusive upper bound on the time of dead-lettering. ``since`` is the inclusive lower bound."""
     ambiguous: bool | None = None
     status: int | None = None
-    """What the last attempt was answered with."""
+    """HTTP status of the last attempt."""
     generation: int | None = None
     deliveries: Sequence[str] | None = None
-    """Of these alone, by their IDs (``dlv_...``)."""
+    """Match only the dead letters of these delivery IDs (``dlv_...``)."""
     event_types: Sequence[str] | None = None
-    """Of events that one of these filters wants, as ``order.**``."""
+    """Event type patterns such as ``order.**``. At least one must match."""
     redrive: str | None = None
-    """Died again after this redrive (``rdr_...``) had brought it back."""
+    """ID of a replay (``rdr_...``) in which the delivery failed again."""
 
 
 CHOOSING: Final = tuple(
     each.name for each in fields(DeadFilter) if each.name not in ("state", "deliveries", "event_types")
 )
-"""What dead letters that are to be dealt with are chosen by: options and parameters of requests are called the same."""
+"""Filter fields that select dead letters for an action. CLI options and API parameters use the same names."""
 
 
 @dataclass(frozen=True, slots=True)
 class AuditFilter:
-    """Which audit entries. None means any; times are microseconds UTC, ``until`` exclusive."""
+    """Filters for an audit log search. None matches any value. Times are microseconds UTC; ``until`` is exclusive."""
 
     actor: str | None = None
     action: str | None = None
-    """As ``gate.paused``; or ``gate`` for everything that begins with it."""
+    """An action such as ``gate.paused``, or a prefix such as ``gate``."""
     target: str | None = None
-    """As it is stored, or by its name: ``acme`` is the destination, the tenant, the handler, ... of that name."""
+    """A stored target, or a name: ``acme`` matches any destination, tenant, handler or credential scope called acme."""
     text: str | None = None
-    """In the actor, the target (a destination's name, too) or the reason. Upper and lower case are one."""
+    """Case-insensitive text to find in the actor, target, destination name or reason."""
     source: str | None = None
     since: int | None = None
     until: int | None = None

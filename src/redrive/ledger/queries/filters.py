@@ -1,4 +1,4 @@
-"""The clauses that searches share."""
+"""SQL clauses shared by the search queries."""
 
 from __future__ import annotations
 
@@ -21,19 +21,21 @@ from redrive.ledger.tx import Row, Tx
 Clause = sa.ColumnElement[bool]
 Select = sa.Select[Any]
 _APART_US: Final = 600_000_000
-"""How far the order of keys and the order of times may differ where transactions run side by side: each takes its
-time and its keys while it waits for others, and no statement of ours lasts longer than a minute."""
+"""Upper bound on how far key order and timestamp order can diverge under concurrent transactions.
+
+A transaction can wait for locks between reading the clock and allocating keys, but no statement runs over a minute.
+"""
 HIGHEST: Final = 2**63 - 1
 
 
 def equal(columns: Any, filters: object, names: Sequence[str]) -> list[Clause]:
-    """A clause for each named field that the filter gives."""
+    """Return an equality clause for each named filter field that is set."""
     values = [(name, getattr(filters, name)) for name in names]
     return [columns[name] == value for name, value in values if value is not None]
 
 
 def of_types(tx: Tx, event_type: sa.ColumnElement[Any], filters: DeadFilter | DeliveryFilter) -> list[Clause]:
-    """Clauses on an event's type. On both databases the function ``filter_matches`` says what an event filter wants."""
+    """Return the clauses for event type filters. Both databases match patterns with ``filter_matches``."""
     clauses: list[Clause] = [] if filters.event_type is None else [event_type == filters.event_type]
     if filters.event_types is not None:
         known = sa.func if tx.dialect == "sqlite" else getattr(sa.func, getattr(tx, "schema"))  # noqa: B009
@@ -43,7 +45,7 @@ def of_types(tx: Tx, event_type: sa.ColumnElement[Any], filters: DeadFilter | De
 
 
 def in_doubt(seq: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
-    """Whether the effect of the delivery ``seq`` is in doubt, as ``redrive.domain.effect.judge`` has it."""
+    """Build a condition that a delivery's outcome is ambiguous. Mirrors ``redrive.domain.effect.judge``."""
     one, later = attempt.alias("one"), attempt.alias("later")
     ruled_out = _exists(later, later.c.seq == one.c.seq, later.c.fence > one.c.fence, _has(later, Flag.RULED_OUT))
     may_have_acted = sa.or_(
@@ -58,15 +60,15 @@ def in_doubt(seq: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
 
 
 def took_effect(seq: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
-    """Whether the delivery ``seq`` took effect: of a dead one, that was reported too late to count.
+    """Build a condition that a delivery took effect. For a dead delivery, the success was reported too late.
 
-    One question in two parts: of two that are joined by OR, PostgreSQL may answer each for all deliveries at once.
+    This uses one EXISTS over a UNION ALL. Given two joined by OR, PostgreSQL may evaluate each for the whole table.
     """
     return sa.union_all(*_successes(seq)).exists()
 
 
 def _successes(seq: sa.ColumnElement[Any]) -> tuple[Select, Select]:
-    """What finds a success of the delivery ``seq``: of an attempt, or reported later."""
+    """Build the subqueries for a delivery's successful attempt and for a success reported later."""
     success = attempt.alias("success")
     return (
         _one(success, success.c.seq == seq, success.c.outcome.in_([kind.value for kind in SUCCESS])),
@@ -75,7 +77,7 @@ def _successes(seq: sa.ColumnElement[Any]) -> tuple[Select, Select]:
 
 
 def brought_back(redrive_id: str, seq: sa.ColumnElement[int], *clauses: Clause) -> Clause:
-    """Whether a redrive has brought the delivery ``seq`` back, in a generation of which the ``clauses`` hold."""
+    """Build a condition that a replay requeued the delivery, in a generation that matches ``clauses``."""
     g, r = schema.generation, schema.redrive
     number = sa.select(r.c.redrive).where(r.c.redrive_id == redrive_id).scalar_subquery()
     return _exists(g, g.c.seq == seq, g.c.redrive_item == number, *clauses)
@@ -95,7 +97,7 @@ def _one(table: Any, *clauses: sa.ColumnElement[bool]) -> Select:
 
 
 def between(column: sa.ColumnElement[Any], since: int | None, until: int | None) -> list[Clause]:
-    """Clauses on a time; ``until`` is exclusive."""
+    """Return the clauses for ``since <= column < until``, omitting bounds that are None."""
     clauses: list[Clause] = []
     if since is not None:
         clauses.append(column >= since)
@@ -105,9 +107,9 @@ def between(column: sa.ColumnElement[Any], since: int | None, until: int | None)
 
 
 def walk(columns: Sequence[sa.ColumnElement[Any]], values: Sequence[str], low: int | None, high: int | None) -> Clause:
-    """The rows of an index on ``columns`` that begin with ``values``, the last column from ``low`` to below ``high``.
+    """Build an index range condition: the leading ``columns`` equal ``values`` and the last is in [low, high).
 
-    For PostgreSQL: written as row comparisons, not as equalities, only this very index can give the order as well.
+    With row comparisons instead of equalities, only the index on ``columns`` can give PostgreSQL the sort order.
     """
     row = sa.tuple_(*columns)
     least = sa.tuple_(*map(sa.literal, values), sa.literal(-1 if low is None else low))
@@ -124,11 +126,11 @@ def keys_between(
     *,
     certain: bool = False,
 ) -> tuple[int | None, int | None]:
-    """The keys that two instants fall between: keys and ledger time grow together.
+    """Convert a time range to a key range by binary search, since keys increase with ledger time.
 
-    No row between the instants lies outside; where transactions run side by side, some rows around them lie inside.
-    ``certain``: the other way round, so that every row inside is between the instants, and some may lie outside.
-    Not where somebody set the clock back: then the times alone decide.
+    The key range contains every row in the time range, and possibly some neighbours written concurrently. With
+    ``certain``, it contains only rows in the time range, but may miss some. After a clock repair, keys are no longer in
+    time order, so the range is unbounded.
     """
     if since is None and until is None:
         return None, None
@@ -145,7 +147,7 @@ def keys_between(
     text, values = compiled(tx, probe)
 
     def first_at(instant: int) -> int:
-        """The lowest key whose time is ``instant`` or later."""
+        """Return the lowest key whose time is ``instant`` or later."""
         lower, upper = int(low), int(high) + 1
         while lower < upper:
             middle = (lower + upper) // 2

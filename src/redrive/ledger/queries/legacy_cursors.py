@@ -1,7 +1,7 @@
-"""Cursors as 0.3.0 gave them: who has kept one goes on where it stood.
+"""Support for pagination cursors issued by 0.3.0.
 
-They name a row by a number that counts up over everybody's work. So only what has the whole ledger anyway takes them:
-the library and the command line, and neither the API nor the console.
+These cursors contain a row number that reveals the volume of all tenants. Only the library and the CLI, which have full
+ledger access, accept them. The API and the console do not.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ DELIVERIES: Final = b"d"
 DEAD_LETTERS: Final = b"x"
 _NUMBER: Final = 8
 _CHECK: Final = 7
-"""Bytes of the number, and of its check."""
+"""Length of the checksum in bytes. It follows the row number."""
 
 
 def read(kind: bytes, after: str | None) -> str | int | None:
-    """The number of the row that an old cursor names; anything else as it is."""
+    """Decode a 0.3.0 cursor to its row number. Return any other value unchanged."""
     try:
         raw = base64.b64decode((after or "").encode("ascii"), altchars=b"-_", validate=True)
     except (UnicodeEncodeError, binascii.Error):

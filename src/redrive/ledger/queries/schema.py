@@ -1,4 +1,4 @@
-"""The tables that searches read, for SQLAlchemy Core. Only what a search needs; the migrations are the schema."""
+"""SQLAlchemy Core definitions of the columns that searches read. The migrations define the full schema."""
 
 from __future__ import annotations
 
@@ -52,11 +52,11 @@ destination: Final = _table("destination", "", "destination_id name")
 ENDS: Final = sa.case(
     (state.c.disposition == sa.literal(1, literal_execute=True), state.c.leased_until), else_=state.c.deadline_at
 )
-"""What PostgreSQL's index on live rows is on: when the lease ends or, while the delivery waits, its age."""
+"""The expression in PostgreSQL's index of unfinished deliveries: the lease expiry if leased, otherwise the deadline."""
 
 
 class _Compiler(SQLiteCompiler):
-    """SQLite's, and a table may be ``INDEXED BY``."""
+    """A SQLite compiler that supports ``INDEXED BY`` hints."""
 
     def get_from_hint_text(self, table: object, text: str | None) -> str | None:
         return text
@@ -72,7 +72,7 @@ _POSTGRES: Final = PGDialect(paramstyle="numeric_dollar")  # type: ignore[no-unt
 
 
 def compiled(tx: Tx, statement: sa.ClauseElement) -> tuple[str, Params]:
-    """A statement's text in the transaction's dialect and its parameters in order, for :meth:`Tx.rows`."""
+    """Compile a statement to SQL and positional parameters for :meth:`Tx.rows`."""
     options: dict[str, Any] = {"dialect": _SQLITE}
     if tx.dialect == "postgres":
         schema = {None: getattr(tx, "schema")}  # noqa: B009 - only PostgreSQL's has one

@@ -1,7 +1,7 @@
-"""Searches with dynamic filters, a page at a time, newest first.
+"""Paginated searches for deliveries, dead letters and audit entries, newest first.
 
-Paging is by key: a page costs the same however deep it is, and rows that arrive meanwhile shift nothing. The
-list and the count of dead letters use one predicate, so that they cannot disagree.
+Keyset pagination makes every page equally cheap and keeps pages stable when rows are added. Dead letter lists and
+counts share one predicate, so they cannot disagree.
 """
 
 from __future__ import annotations
@@ -73,7 +73,12 @@ MAX_PAGE: Final = 1000
 
 @dataclass(frozen=True, slots=True)
 class Page(Generic[T]):
-    """Some of what was found, and the cursor that the next page starts after; None at the end."""
+    """One page of search results.
+
+    Attributes:
+        items: The results on this page.
+        next: The cursor to pass as ``after`` to get the next page, or None on the last page.
+    """
 
     items: list[T]
     next: str | None
@@ -82,9 +87,9 @@ class Page(Generic[T]):
 def search_deliveries(
     tx: Tx, filters: DeliveryFilter, after: str | int | None = None, limit: int = 50
 ) -> Page[DeliveryView]:
-    """Deliveries that match, newest first. ``after`` is the last page's ``next``, or the key of its last row.
+    """Return a page of matching deliveries, newest first. ``after`` is the previous page's ``next`` or last row key.
 
-    Raises :class:`~redrive.errors.InvalidInput` for a limit outside 1..1000 and a cursor that is not one.
+    Raises :class:`~redrive.errors.InvalidInput` for an invalid cursor or a limit outside 1 to 1,000.
     """
     steady(tx)
     statement = delivery_statement(tx, filters, _delivery(tx, after), _limit(limit))
@@ -94,9 +99,7 @@ def search_deliveries(
 
 
 def glance_deliveries(tx: Tx, filters: DeliveryFilter, after: str | None, limit: int, most: int) -> Page[DeliveryView]:
-    """As :func:`search_deliveries`, but among the next ``most`` deliveries only; ``Page.next`` is where to go on, also
-    where few or none of them match.
-    """
+    """Search only the next ``most`` deliveries. ``Page.next`` can be set even if the page is short or empty."""
     steady(tx)
     statement, low = bounded_statement(tx, filters, _delivery(tx, after), _limit(limit), most)
     rows = tx.rows(*compiled(tx, statement)) if statement is not None else []
@@ -108,7 +111,7 @@ def glance_deliveries(tx: Tx, filters: DeliveryFilter, after: str | None, limit:
 
 
 def glance_dead(tx: Tx, filters: DeadFilter, after: str | None, limit: int, most: int) -> Page[DeadLetterView]:
-    """The same of open dead letters."""
+    """Search only the next ``most`` dead letters. ``Page.next`` can be set even if the page is short or empty."""
     steady(tx)
     x, before = dead_letter.c, _letter(tx, after)
     low = _lowest(tx, before, most)
@@ -123,7 +126,7 @@ def glance_dead(tx: Tx, filters: DeadFilter, after: str | None, limit: int, most
 
 
 def _lowest(tx: Tx, before: int | None, most: int) -> int | None:
-    """The lowest of the next ``most`` dead letters; None where there are no more."""
+    """Return the lowest of the next ``most`` dead letter numbers, or None if no rows lie beyond it."""
     x = dead_letter.c
     below = [] if before is None else [x.dead_letter < before]
     last = sa.select(x.dead_letter).where(*below).order_by(x.dead_letter.desc()).offset(most - 1).limit(2)
@@ -132,7 +135,7 @@ def _lowest(tx: Tx, before: int | None, most: int) -> int | None:
 
 
 def glance_count(tx: Tx, filters: DeadFilter, most: int) -> Count:
-    """How many dead letters match, counted up to ``most``; those in doubt, among the newest ``most`` of the others."""
+    """Count matching dead letters up to ``most``. The ``ambiguous`` filter checks only the newest ``most`` matches."""
     steady(tx)
     chosen = replace(filters, ambiguous=None)
     root = _root(tx, filters)
@@ -148,7 +151,7 @@ def glance_count(tx: Tx, filters: DeadFilter, most: int) -> Count:
 
 
 def search_dead(tx: Tx, filters: DeadFilter, after: str | int | None = None, limit: int = 50) -> Page[DeadLetterView]:
-    """Dead letters that match, newest first. As :func:`search_deliveries`."""
+    """Return a page of matching dead letters, newest first. Paginates like :func:`search_deliveries`."""
     found, following = numbered_dead(tx, filters, after, limit)
     return Page([letter for _, letter in found], following)
 
@@ -156,7 +159,7 @@ def search_dead(tx: Tx, filters: DeadFilter, after: str | int | None = None, lim
 def numbered_dead(
     tx: Tx, filters: DeadFilter, after: str | int | None, limit: int
 ) -> tuple[list[tuple[int, DeadLetterView]], str | None]:
-    """The same, each after its delivery's seq; and the cursor of the page after."""
+    """Return a page of (delivery seq, dead letter) pairs and the cursor for the next page."""
     steady(tx)
     rows = tx.rows(*compiled(tx, dead_statement(tx, filters, _letter(tx, after), _limit(limit))))
     seqs = [row[-1] for row in rows[:limit]]
@@ -166,8 +169,9 @@ def numbered_dead(
 
 
 def count_dead(tx: Tx, filters: DeadFilter, *, applied: bool = False) -> list[DeadCount]:
-    """All dead letters that match, by destination x cause x category, the largest group first; or of these, with
-    ``applied``, those that took effect all the same.
+    """Count matching dead letters by destination, cause and category, largest group first.
+
+    With ``applied``, count only those that are known to have taken effect.
     """
     steady(tx)
     rows = tx.rows(*compiled(tx, count_statement(tx, filters, applied=applied)))
@@ -176,7 +180,7 @@ def count_dead(tx: Tx, filters: DeadFilter, *, applied: bool = False) -> list[De
 
 
 def search_audit(tx: Tx, filters: AuditFilter, after: str | None = None, limit: int = 50) -> Page[AuditEntry]:
-    """Audit entries that match, newest first. As :func:`search_deliveries`."""
+    """Return a page of matching audit entries, newest first. Paginates like :func:`search_deliveries`."""
     steady(tx)
     rows = tx.rows(*compiled(tx, audit_statement(tx, filters, _entry(after), _limit(limit))))
     items = [AuditEntry.from_row(row) for row in rows[:limit]]
@@ -184,7 +188,7 @@ def search_audit(tx: Tx, filters: AuditFilter, after: str | None = None, limit: 
 
 
 def next_audit(tx: Tx, filters: AuditFilter, after: int, limit: int) -> list[AuditEntry]:
-    """Up to ``limit`` audit entries that match and have a higher number than ``after``, oldest first."""
+    """Return up to ``limit`` matching audit entries numbered above ``after``, oldest first."""
     steady(tx)
     statement = audit_statement(tx, filters, after, limit, oldest_first=True)
     return [AuditEntry.from_row(row) for row in tx.rows(*compiled(tx, statement))]
@@ -198,12 +202,12 @@ def _limit(limit: int) -> int:
 
 # --- cursors ------------------------------------------------------------------------------------------
 #
-# A cursor names the last item of a page by what everybody calls it. The keys that pages go by count up over everybody's
-# work: who may see some of it only would learn from them how much there is.
+# A cursor is the public ID of a page's last item. Internal keys are sequential across all tenants, so they would reveal
+# the total volume to a user who is restricted to some tenants.
 
 
 def _delivery(tx: Tx, after: str | int | None) -> int | None:
-    """The seq of the delivery that a page begins after."""
+    """Resolve a delivery cursor to a seq."""
     if after is None or isinstance(after, int):
         return after
     try:
@@ -217,12 +221,12 @@ def _delivery(tx: Tx, after: str | int | None) -> int | None:
 
 
 def _place(delivery_id: str, number: int) -> str:
-    """A dead letter: each generation of a delivery leaves one at most."""
+    """Build a dead letter's cursor from its delivery ID and generation, which identify it uniquely."""
     return f"{delivery_id}.{number}"
 
 
 def _letter(tx: Tx, after: str | int | None) -> int | None:
-    """The number of the dead letter that a page begins after."""
+    """Resolve a dead letter cursor to a dead letter number."""
     if after is None or isinstance(after, int):
         return after
     named, _, number = after.partition(".")
@@ -237,7 +241,7 @@ def _letter(tx: Tx, after: str | int | None) -> int | None:
 
 
 def _entry(after: str | None) -> int | None:
-    """The number of the audit entry that a page begins after: whoever may search the audit sees it anyway."""
+    """Parse an audit cursor. It is a plain entry number, which readers of the audit log can see anyway."""
     if after is None:
         return None
     if not _is_number(after):
@@ -257,7 +261,7 @@ def _no_cursor() -> InvalidInput:
 
 
 def _dead_clauses(tx: Tx, filters: DeadFilter, *, counted: bool = False) -> list[Clause]:
-    """The one predicate of lists and counts."""
+    """Build the predicate shared by dead letter lists and counts."""
     c = dead_letter.c
     clauses = equal(c, filters, ("tenant", "scope", "destination", "handler", "cause", "category", "generation"))
     if filters.deliveries is not None:
@@ -274,7 +278,7 @@ def _dead_clauses(tx: Tx, filters: DeadFilter, *, counted: bool = False) -> list
         clauses.append(brought_back(filters.redrive, c.seq, generation.c.generation == c.generation))
         clauses += _since_start(tx, filters.redrive)
     if filters.state is not None:
-        # In the text, not a parameter: the indexes are on open ones only.
+        # Inlined so that the planner can use the partial indexes on open dead letters.
         clauses.append(c.state == sa.literal(filters.state.value, literal_execute=True))
     when, key = (filters.since, filters.until), c.dead_letter
     keys = keys_between(tx, key, c.died_at, *when)
@@ -286,7 +290,7 @@ def _dead_clauses(tx: Tx, filters: DeadFilter, *, counted: bool = False) -> list
 
 
 def _since_start(tx: Tx, redrive_id: str) -> list[Clause]:
-    """Dead letters since a redrive was started: none that is older can be of what it brought back."""
+    """Restrict the scan to dead letters created since a replay started. Older ones cannot come from that replay."""
     x, r = dead_letter.c, redrive.c
     found = tx.rows(*compiled(tx, sa.select(r.started_at).where(r.redrive_id == redrive_id, r.started_at.is_not(None))))
     started_at = found[0][0] if found else HIGHEST
@@ -294,7 +298,7 @@ def _since_start(tx: Tx, redrive_id: str) -> list[Clause]:
 
 
 def _died_between(tx: Tx, when: tuple[int | None, int | None], keys: tuple[int | None, int | None]) -> Clause:
-    """The clauses on times for a count, which reads an index without any: keys decide, but for a few near the ends."""
+    """Build the time filter for a count. Its index has no timestamps, so times are read only near the ends."""
     x, near = dead_letter.c, dead_letter.alias("near").c
     low, high = keys_between(tx, x.dead_letter, x.died_at, *when, certain=True)
     inside = sa.and_(sa.true(), *between(x.dead_letter, low, high))
@@ -308,7 +312,7 @@ def _died_between(tx: Tx, when: tuple[int | None, int | None], keys: tuple[int |
 
 
 def seqs(tx: Tx, deliveries: Sequence[str]) -> list[int]:
-    """Of deliveries by their IDs. Raises :class:`~redrive.errors.NotFound` for one that was never there."""
+    """Resolve delivery IDs to seqs. Raises :class:`~redrive.errors.NotFound` for an unknown ID."""
     named = {from_text("dlv", text.strip()): text for text in deliveries}
     wanted, found = list(named), dict[bytes, int]()
     for first in range(0, len(wanted), MAX_PAGE):
@@ -322,7 +326,7 @@ def seqs(tx: Tx, deliveries: Sequence[str]) -> list[int]:
 
 
 def _with_event(tx: Tx, filters: DeadFilter) -> tuple[sa.FromClause, Any, Any]:
-    """Dead letters with their deliveries and events; the columns of both."""
+    """Join dead letters to their deliveries and events. Return the join, the delivery columns and the event columns."""
     wanted = of_types(tx, event.c.event_type, filters)
     if tx.dialect == "sqlite":
         root = sa.join(dead_letter, delivery, delivery.c.seq == dead_letter.c.seq)
@@ -335,13 +339,13 @@ def _with_event(tx: Tx, filters: DeadFilter) -> tuple[sa.FromClause, Any, Any]:
 
 
 def _root(tx: Tx, filters: DeadFilter) -> sa.FromClause:
-    """Dead letters alone, where nothing is asked of their events."""
+    """Return the FROM clause for dead letters, joining events only if a filter needs them."""
     of_any = filters.event_type is None and filters.event_types is None
     return dead_letter if of_any else _with_event(tx, filters)[0]
 
 
 def dead_statement(tx: Tx, filters: DeadFilter, before: int | None, limit: int) -> Select:
-    """The search for dead letters as one statement."""
+    """Build the dead letter search query."""
     x = dead_letter.c
     root, d, e = _with_event(tx, filters)
     columns = (
@@ -352,7 +356,7 @@ def dead_statement(tx: Tx, filters: DeadFilter, before: int | None, limit: int) 
     statement: Select = sa.select(*columns).select_from(root).where(*_dead_clauses(tx, filters))
     order: list[sa.ColumnElement[Any]] = [x.dead_letter]
     if filters.deliveries is not None:
-        order = [unindexed(tx, x.dead_letter)]  # the few are sorted; by this key they would be looked for among all
+        order = [unindexed(tx, x.dead_letter)]  # sort the few matches instead of scanning the primary key
     elif tx.dialect == "postgres" and filters.tenant is not None and filters.state is DeadLetterState.OPEN:
         order = [x.tenant, x.dead_letter]
         statement = statement.where(walk(order, [filters.tenant], None, before))
@@ -363,7 +367,7 @@ def dead_statement(tx: Tx, filters: DeadFilter, before: int | None, limit: int) 
 
 
 def count_statement(tx: Tx, filters: DeadFilter, *, applied: bool = False) -> Select:
-    """The count as one statement. An open dead letter's group can be read from the index alone."""
+    """Build the dead letter count query. Open dead letters can be grouped with an index-only scan."""
     c = dead_letter.c
     root = _root(tx, filters)
     groups = (
@@ -393,7 +397,7 @@ def count_statement(tx: Tx, filters: DeadFilter, *, applied: bool = False) -> Se
 def audit_statement(
     tx: Tx, filters: AuditFilter, edge: int | None, limit: int, *, oldest_first: bool = False
 ) -> Select:
-    """The search for audit entries as one statement: those below ``edge``, or above it with ``oldest_first``."""
+    """Build the audit search query for entries below ``edge``, or above it with ``oldest_first``."""
     a = audit.c
     clauses = equal(a, filters, ("actor", "source"))
     if filters.action is not None:
@@ -412,7 +416,7 @@ def audit_statement(
 
 
 def _targets(tx: Tx, name: str) -> list[str]:
-    """What entries about something of this name have as their target."""
+    """Return all audit targets that a name can refer to."""
     called = sa.select(destination.c.destination_id).where(destination.c.name == name)
     names = [name, *(row[0] for row in tx.rows(*compiled(tx, called)))]
     kinds = [kind.label for kind in GateKind if kind is not GateKind.ALL]

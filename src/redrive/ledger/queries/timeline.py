@@ -1,7 +1,7 @@
-"""One delivery's whole history, in order: what was accepted, tried, put off, decided and asked.
+"""A delivery's full history in chronological order: enqueues, attempts, deferrals and operator actions.
 
-Everything is read from entries that are on the ledger anyway (contract 2.8); nothing is kept for display. An
-entry's ``facts`` always name its ``generation``: a redrive adds a chapter and changes none before it.
+The timeline is derived from existing ledger rows; nothing is stored just for display. Every entry's ``facts`` include
+its ``generation``. A replay adds a generation and leaves earlier ones unchanged.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from redrive.ledger.tables.history import hold_of
 from redrive.ledger.tx import Row, Tx
 
 TOMBSTONE: Final = "only its identity is kept"
-"""What is said of a delivery that retention took."""
+"""The error hint for a purged delivery."""
 _FLAG_TEXT: Final = {
     "late": "after its lease had expired",
     "receiver_duplicate": "receiver reported duplicate",
@@ -36,10 +36,10 @@ _FLAG_TEXT: Final = {
 
 
 def find(tx: Tx, text_id: str) -> int:
-    """The seq of the delivery printed as ``dlv_...``.
+    """Resolve a delivery ID (``dlv_...``) to its seq.
 
-    Raises :class:`~redrive.errors.NotFound`, and :class:`~redrive.errors.InvalidInput` for text that is no
-    delivery ID at all.
+    Raises :class:`~redrive.errors.NotFound` for an unknown ID and :class:`~redrive.errors.InvalidInput` for a malformed
+    one.
     """
     rows = tx.rows(sql("identity_find"), (from_text("dlv", text_id.strip()),))
     if not rows:
@@ -48,7 +48,7 @@ def find(tx: Tx, text_id: str) -> int:
 
 
 def missing(text_id: str) -> NotFound:
-    """What is raised for a delivery that is not there, or not for whoever asks."""
+    """Build the error for a delivery that does not exist or that the caller may not see."""
     return NotFound(
         f"no delivery {text_id.strip()} on this ledger",
         param="id",
@@ -57,7 +57,7 @@ def missing(text_id: str) -> NotFound:
 
 
 def show(tx: Tx, seq: int) -> DeliveryView:
-    """The delivery as it stands. Raises :class:`~redrive.errors.NotFound`."""
+    """Return a delivery's current state. Raises :class:`~redrive.errors.NotFound` if it was purged."""
     rows = tx.rows(sql("show"), (seq,))
     if not rows:
         raise NotFound("the delivery is no longer on the ledger", param="id", hint=TOMBSTONE)
@@ -65,18 +65,18 @@ def show(tx: Tx, seq: int) -> DeliveryView:
 
 
 def attempts(tx: Tx, seq: int) -> list[AttemptView]:
-    """Its attempts that have ended, of all generations, oldest first."""
+    """Return a delivery's completed attempts from all generations, oldest first."""
     named = tx.rows(sql("delivery_named"), (seq,))
     if not named:
-        show(tx, seq)  # says so
+        show(tx, seq)  # raises NotFound
     return [AttemptView.from_row(named[0][0], row) for row in tx.rows(sql("attempts"), (seq,))]
 
 
 def timeline(tx: Tx, seq: int, *, counted: bool = True) -> list[TimelineEntry]:
-    """Everything that happened to it, in order of time, then of the ledger.
+    """Return a delivery's history, sorted by time and then by ledger order.
 
-    Without ``counted`` dead letters and pauses have no numbers: these tell how many there were before.
-    Raises :class:`~redrive.errors.NotFound`.
+    If ``counted`` is false, dead letter and pause numbers are omitted because they reveal totals across tenants. Raises
+    :class:`~redrive.errors.NotFound` if the delivery was purged.
     """
     return _Timeline(tx, seq, counted=counted).entries()
 
@@ -97,7 +97,7 @@ class _Timeline:
         self._found: list[tuple[tuple[int, int, int], TimelineEntry]] = []
 
     def add(self, at: int, kind: str, text: str, *, fence: int, rank: int, generation: int, **facts: Any) -> None:
-        """Ledger order is by reservation (fence), then by what can follow what within one (rank)."""
+        """Add an entry. Entries with equal times sort by fencing token, then by ``rank`` within one lease."""
         known = {"generation": generation, "fence": fence or None, **facts}
         entry = TimelineEntry(at, kind, text, {key: value for key, value in known.items() if value is not None})
         self._found.append(((at, fence, rank), entry))
@@ -116,7 +116,7 @@ class _Timeline:
         for generation in self.generations:
             self._generation(generation)
         brought = self.tx.rows(sql("redrive_of"), (self.seq,)) if self.generations else ()
-        for row in {row[1]: row for row in reversed(brought)}.values():  # one that was halted may do it several times
+        for row in {row[1]: row for row in reversed(brought)}.values():  # a halted replay can release it repeatedly
             self._redrive(row)
         self._pauses()
         self._found.sort(key=lambda pair: pair[0])
@@ -235,9 +235,9 @@ class _Timeline:
         )
 
     def _deferral_counts(self) -> dict[int, int]:
-        """How many reservations each deferral entry stands for, by its number on the ledger.
+        """Return the number of consecutive deferrals that each deferral entry represents, by transition number.
 
-        A run goes on until an entry with another fence: the next deferral of its series, or the attempt.
+        An entry covers all fencing tokens up to the next deferral entry or attempt.
         """
         marks = [(row[4], row[0]) for row in self.transitions if row[2] in ("deferred", "interrupted")]
         stops = sorted({fence for fence, _ in marks} | {a.fence for a in self.attempts})
@@ -289,7 +289,7 @@ class _Timeline:
             kind,
             text,
             fence=fence,
-            rank=1 if kind == "cancel_requested" else 10 + number,  # it came while the attempt was open
+            rank=1 if kind == "cancel_requested" else 10 + number,  # requested during the attempt
             generation=generation,
             category=category,
             actor=actor,
@@ -300,7 +300,7 @@ class _Timeline:
         )
 
     def _pauses(self) -> None:
-        """The pauses that stood over it while it waited; running work is not touched by them."""
+        """Add the pauses that applied while the delivery was waiting. Pauses do not affect running attempts."""
         view = self.view
         waits = self._waits()
         registered = has_registered_destinations(view.handler)
@@ -338,13 +338,13 @@ class _Timeline:
                 self._aside(end, "resumed", text, actor=pause.ended_by, reason=why, **gate)
 
     def _aside(self, at: int, kind: str, text: str, **facts: Any) -> None:
-        """What was not done to it: after whatever else is of that time."""
+        """Add an entry about the delivery's scope, sorted after all other entries with the same time."""
         generation = max((row[0] for row in self.generations if row[5] <= at), default=0)
         known = {"generation": generation, **{name: value for name, value in facts.items() if value is not None}}
         self._found.append(((at, 1 << 62, len(self._found)), TimelineEntry(at, kind, text, known)))
 
     def _waits(self) -> list[tuple[int, int | None]]:
-        """When it waited: from, until; None: it still does."""
+        """Return the (start, end) intervals in which the delivery waited. The end is None if it is still waiting."""
         marks = [(self.view.first_queued_at, 0, True)]
         marks += [(row[5], 2, True) for row in self.generations]
         for a in self.attempts:
@@ -407,7 +407,7 @@ class _Timeline:
         )
 
     def _redrive(self, row: Row) -> None:
-        """Who brought it back, who agreed, and who let it out."""
+        """Add entries for the planning, approval and release of a replay."""
         generation, redrive, planned_at, author, why, approved_at, approver, agreed, started_at, starter = row
         for kind, at, actor, reason, said in (
             ("planned", planned_at, author, why, f"put on redrive {redrive} by {author}: {why}"),
@@ -428,7 +428,7 @@ class _Timeline:
                 )
 
     def _last_fence(self, generation: int) -> int:
-        """The last reservation of a generation, so that its end sorts after it."""
+        """Return a generation's last fencing token, so that the generation's end sorts after its attempts."""
         later = [a.fence - a.deferrals for a in self.attempts if a.generation > generation]
         return min(later, default=self.view.fence + 1) - 1
 

@@ -1,7 +1,7 @@
--- Accepting events and deliveries, and what is kept of those that were there or were refused.
+-- Enqueueing deliveries, publishing events, and recording duplicate and rejected calls.
 
 -- name: clock_tick (sqlite)
--- Ledger time for this transaction: never below what was stored before. ?1 the process's estimate
+-- Advance and return ledger time, which never moves backwards. ?1 the process's estimate of the time
 UPDATE clock SET now = max(now, ?1) RETURNING now
 
 -- name: accept (postgres)
@@ -11,8 +11,8 @@ FROM {schema}.accept_2($1::text, $2::text, $3::text::int[], $4::text::int[], $5:
                        $9::text::int[], $10::text, $11::text, $12::text, $13::int, $14::boolean)
 
 -- name: publish (postgres)
--- See publish_2. The deliveries' numbers with commas between them and their IDs end to end: an array would cost some
--- drivers a look at the catalogue.
+-- See publish_2. Returns the seqs comma-separated and the delivery IDs concatenated, because array results cost some
+-- drivers a catalog query.
 SELECT ord, event_seq, decided, array_to_string(seqs, ','),
        array_to_string(array(SELECT encode(d, 'hex') FROM unnest(delivery_ids) d), ''), info
 FROM {schema}.publish_2($1::text, $2::text, $3::bytea, $4::bytea, $5::bytea, $6::text::int[], $7::text::int[], $8::text,
@@ -22,16 +22,16 @@ FROM {schema}.publish_2($1::text, $2::text, $3::bytea, $4::bytea, $5::bytea, $6:
 SELECT seq, payload_hash FROM {schema}.identity WHERE delivery_id = $1::bytea
 
 -- name: identity_seen
--- What who has seen a delivery knows of it, and retention leaves: its payload's hash, when it was accepted. $1 delivery_id
+-- A delivery's payload hash and enqueue time, both of which survive a purge. $1 delivery_id
 SELECT payload_hash, first_seen FROM {schema}.identity WHERE delivery_id = $1::bytea
 
 -- name: identities_known (sqlite)
--- Whether any of these deliveries is there. ?1 their IDs, end to end
+-- Whether any of these deliveries exists. ?1 concatenated delivery IDs
 WITH RECURSIVE part (at) AS (SELECT 1 UNION ALL SELECT at + 16 FROM part WHERE at + 16 < length(?1))
 SELECT EXISTS (SELECT 1 FROM part CROSS JOIN identity i ON i.delivery_id = substr(?1, part.at, 16))
 
 -- name: events_known (sqlite)
--- The same of events.
+-- Whether any of these events exists. ?1 concatenated event IDs
 WITH RECURSIVE part (at) AS (SELECT 1 UNION ALL SELECT at + 16 FROM part WHERE at + 16 < length(?1))
 SELECT EXISTS (SELECT 1 FROM part CROSS JOIN event e ON e.event_id = substr(?1, part.at, 16))
 
@@ -39,7 +39,7 @@ SELECT EXISTS (SELECT 1 FROM part CROSS JOIN event e ON e.event_id = substr(?1, 
 SELECT coalesce(max(seq), 0) + 1 FROM identity
 
 -- name: identity_insert (sqlite)
--- A new identity; changes nothing when it is known. ?1 seq ?2 delivery_id ?3 payload_hash ?4 now
+-- Insert a deduplication record unless it exists. ?1 seq ?2 delivery_id ?3 payload_hash ?4 now
 INSERT INTO identity (seq, delivery_id, payload_hash, first_seen) VALUES (?1, ?2, ?3, ?4)
 ON CONFLICT (delivery_id) DO NOTHING
 
@@ -75,8 +75,8 @@ ON CONFLICT (event_id) DO NOTHING
 SELECT seq, delivery_id FROM delivery WHERE event_seq = ?1 ORDER BY seq
 
 -- name: repeat_insert (postgres)
--- Rows are numbered when they are read: producers do not wait for one another to deal out numbers. $1 seq $2 number
--- $3 at $4 decided $5 path $6 producer
+-- Record a repeated enqueue. Rows are numbered on read, so that producers do not contend for a counter.
+-- $1 seq $2 number $3 at $4 decided $5 path $6 producer
 INSERT INTO {schema}.repeat (seq, at, decided, path, producer)
 SELECT $1::bigint, $3::bigint, $4::text, $5::text, $6::text WHERE $2::bigint >= 1
 
@@ -84,8 +84,9 @@ SELECT $1::bigint, $3::bigint, $4::text, $5::text, $6::text WHERE $2::bigint >= 
 INSERT INTO repeat (seq, number, at, decided, path, producer) VALUES (?1, ?2, ?3, ?4, ?5, ?6)
 
 -- name: repeat_count (postgres)
--- One more enqueue that found the delivery there, in this session's own row: no other transaction waits for it. The
--- total so far, as far as others' counts are committed. $1 seq $2 duplicates $3 conflicts
+-- Count a repeated enqueue in a per-session row, to avoid lock contention. Returns the total, including other sessions'
+-- committed counts.
+-- $1 seq $2 duplicates $3 conflicts
 WITH mine AS (
   INSERT INTO {schema}.repeat_count (seq, session, duplicates, conflicts)
   VALUES ($1::bigint, pg_backend_pid(), $2::bigint, $3::bigint)
@@ -98,13 +99,13 @@ SELECT mine.total + coalesce((SELECT sum(o.duplicates + o.conflicts) FROM {schem
 FROM mine
 
 -- name: repeat_count (sqlite)
--- One more enqueue that found the delivery there; the total so far. ?1 seq ?2 duplicates ?3 conflicts
+-- Count a repeated enqueue and return the total. ?1 seq ?2 duplicates ?3 conflicts
 INSERT INTO repeat_count (seq, duplicates, conflicts) VALUES (?1, ?2, ?3)
 ON CONFLICT (seq) DO UPDATE SET duplicates = duplicates + ?2, conflicts = conflicts + ?3
 RETURNING duplicates + conflicts
 
 -- name: rejection_count (postgres)
--- In this session's own row: no other transaction waits for it. $1 code $2 how many
+-- Count rejected calls in a per-session row, to avoid lock contention. $1 error code $2 count
 INSERT INTO {schema}.rejection (code, session, count) VALUES ($1::text, pg_backend_pid(), $2::bigint)
 ON CONFLICT (code, session) DO UPDATE SET count = rejection.count + excluded.count
 
@@ -112,8 +113,8 @@ ON CONFLICT (code, session) DO UPDATE SET count = rejection.count + excluded.cou
 INSERT INTO rejection (code, count) VALUES (?1, ?2) ON CONFLICT (code) DO UPDATE SET count = count + ?2
 
 -- name: handler_set (postgres)
--- What SQL alone needs to enqueue for a handler. $1 handler $2 envelope_version $3 policy_version $4 max_attempts
--- $5 max_age $6 now
+-- Store the handler settings needed to enqueue from plain SQL.
+-- $1 handler $2 envelope_version $3 policy_version $4 max_attempts $5 max_age $6 now
 INSERT INTO {schema}.handler (handler, envelope_version, policy_version, max_attempts, max_age, updated_at)
 VALUES ($1::text, $2::int, $3::bigint, $4::int, $5::bigint, $6::bigint)
 ON CONFLICT (handler) DO UPDATE

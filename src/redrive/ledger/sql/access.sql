@@ -1,4 +1,4 @@
--- Who may use the console and the API.
+-- Tokens, sign-in links and sessions for the console and the API.
 
 -- name: token_insert
 -- $1 token_id $2 kind $3 digest $4 actor $5 role $6 tenants $7 now $8 created_by $9 expires_at $10 parent
@@ -8,29 +8,28 @@ INSERT INTO {schema}.operator_token (token_id, kind, digest, actor, role, tenant
 VALUES ($1::text, $2::text, $3::bytea, $4::text, $5::text, $6::text, $7::bigint, $8::text, $9::bigint, $10::bigint, $11::text)
 
 -- name: token_find
--- By its secret: its number, kind, actor, role, tenants, event types, when it expires, and when it, or the token that it
--- began with, was ended. $1 digest
+-- Look up a token by the digest of its secret. The last column is when it, or its parent token, was ended. $1 digest
 SELECT t.operator_token, t.kind, t.actor, t.role, t.tenants, t.event_types, t.expires_at, coalesce(t.ended_at, p.ended_at)
 FROM {schema}.operator_token t LEFT JOIN {schema}.operator_token p ON p.operator_token = t.parent
 WHERE t.digest = $1::bytea
 
 -- name: token_list
--- Tokens, newest first. $1 its ID, or null for all
+-- Tokens, newest first. $1 token_id, or null for all
 SELECT token_id, actor, role, tenants, event_types, created_at, created_by, expires_at, ended_at, ended_by
 FROM {schema}.operator_token
 WHERE kind = 'token' AND ($1::text IS NULL OR token_id = $1::text)
 ORDER BY operator_token DESC
 
 -- name: token_revoke
--- $1 its ID $2 now $3 who
+-- $1 token_id $2 now $3 actor
 UPDATE {schema}.operator_token SET ended_at = $2::bigint, ended_by = $3::text
 WHERE token_id = $1::text AND kind = 'token' AND ended_at IS NULL
 
 -- name: token_use
--- End what is good for once, or a session. $1 number $2 now $3 who
+-- Consume a single-use link, or end a session. $1 operator_token $2 now $3 actor
 UPDATE {schema}.operator_token SET ended_at = $2::bigint, ended_by = $3::text
 WHERE operator_token = $1::bigint AND ended_at IS NULL
 
 -- name: token_prune
--- Links and sessions that nobody can use any more. $1 expired before
+-- Delete expired links and sessions. $1 expired before
 DELETE FROM {schema}.operator_token WHERE kind <> 'token' AND expires_at < $1::bigint

@@ -1,7 +1,7 @@
--- Ceilings on what may wait, and how much waits under them. PostgreSQL has the same in its functions.
+-- Queue depth limits and counts for SQLite. PostgreSQL implements these in its functions.
 
 -- name: ceilings (sqlite)
--- Whether any ceiling is set at all. The range makes it a look at the index's first entry.
+-- Whether any queue depth limit is set. The range on kind makes this a single index seek.
 SELECT EXISTS (SELECT 1 FROM gate INDEXED BY gate_ceiling WHERE max_waiting IS NOT NULL AND kind >= 0)
 
 -- name: ceiling (sqlite)
@@ -9,7 +9,7 @@ SELECT EXISTS (SELECT 1 FROM gate INDEXED BY gate_ceiling WHERE max_waiting IS N
 SELECT max_waiting, when_full FROM gate WHERE kind = ?1 AND name = ?2 AND max_waiting IS NOT NULL
 
 -- name: waiting_flow (sqlite)
--- How much waits of a flow, up to a number. ?1 route ?2 share ?3 flow ?4 most
+-- Count a flow's waiting deliveries. ?1 route ?2 share ?3 flow ?4 cap
 SELECT count(*) FROM (
   SELECT 1 FROM delivery_state INDEXED BY delivery_state_fair
   WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = ?1 AND lane IN (0, 1, 2) AND share = ?2 AND flow = ?3
@@ -19,7 +19,7 @@ SELECT count(*) FROM (
   LIMIT ?4)
 
 -- name: waiting_share (sqlite)
--- How much waits of a route's share, up to a number. ?1 route ?2 share ?3 most
+-- Count one tenant's waiting deliveries on a route. ?1 route ?2 share ?3 cap
 SELECT count(*) FROM (
   SELECT 1 FROM delivery_state INDEXED BY delivery_state_fair
   WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = ?1 AND lane IN (0, 1, 2) AND share = ?2
@@ -29,7 +29,7 @@ SELECT count(*) FROM (
   LIMIT ?3)
 
 -- name: waiting_route (sqlite)
--- How much waits of a route, up to a number. ?1 route ?2 most
+-- Count a route's waiting deliveries. ?1 route ?2 cap
 SELECT count(*) FROM (
   SELECT 1 FROM delivery_state INDEXED BY delivery_state_fair
   WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = ?1
@@ -39,7 +39,7 @@ SELECT count(*) FROM (
   LIMIT ?2)
 
 -- name: waiting_routes (sqlite)
--- Every route that has something waiting, held or not: from one to the next, by the indexes.
+-- All routes with waiting deliveries, including held ones, found by a loose index scan.
 WITH RECURSIVE r (route) AS (
   SELECT min(x.route) FROM (
     SELECT min(route) AS route FROM delivery_state INDEXED BY delivery_state_fair
@@ -58,15 +58,15 @@ WITH RECURSIVE r (route) AS (
 SELECT route FROM r WHERE route < 9223372036854775807
 
 -- name: room (sqlite)
--- What workers did in a span: of one tenant, or, without one, of all. ?1 tenant ?2 from ?3 to
+-- Number of attempts in a period, for one tenant or (if null) for all. ?1 tenant ?2 from ?3 to
 SELECT sum(CASE WHEN ?1 IS NULL THEN m.attempts ELSE t.served END), min(m.minute)
 FROM worker_minute m
 LEFT JOIN tenant_minute t ON t.minute = m.minute AND t.worker = m.worker AND t.tenant = ?1
 WHERE m.minute > ?2 AND m.minute < ?3
 
 -- name: closed_until (sqlite)
--- Until when nothing starts under any of these gates, as far as pauses and blocks say; null: they say nothing.
--- ?1 now ?2 handler ?3 destination ?4 tenant; an empty one is not asked about
+-- Time until which any of these scopes is paused or blocked, or null if none is. Empty names are ignored.
+-- ?1 now ?2 handler ?3 destination ?4 tenant
 SELECT max(max(CASE WHEN g.pause IS NULL THEN 0 ELSE g.paused_until END, g.blocked_until)) FROM gate g
 WHERE (g.kind, g.name) IN (VALUES (0, ''), (1, ?2), (2, ?3), (3, ?4))
   AND max(CASE WHEN g.pause IS NULL THEN 0 ELSE g.paused_until END, g.blocked_until) > ?1

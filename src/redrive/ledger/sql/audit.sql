@@ -1,19 +1,19 @@
--- The audit chain: what operators and redrive itself decided.
+-- The hash-chained audit log.
 
 -- name: audit_lock (postgres)
--- The chain has one writer at a time, until the transaction ends. A statement of its own: the next one takes its
--- snapshot after the lock.
+-- Serialize audit writers until the transaction ends. This is a separate statement so that the next one takes its
+-- snapshot after the lock is granted.
 SELECT pg_advisory_xact_lock(hashtextextended('redrive audit of {schema}', 0))
 
 -- name: audit_lock (sqlite)
--- The transaction has the ledger's one writer to itself already: nothing is left to lock.
+-- No-op: the transaction already holds SQLite's write lock.
 SELECT 1
 
 -- name: audit_last
 SELECT digest, audit FROM {schema}.audit ORDER BY audit DESC LIMIT 1
 
 -- name: audit_insert (postgres)
--- Numbered without a gap: audit_lock has run before, in a statement of its own, so that this one sees the row before.
+-- Run audit_lock first, so that this statement sees the previous row and numbers entries without gaps.
 INSERT INTO {schema}.audit (audit, at, actor, action, target, reason, before, after, digest, role, source)
 SELECT coalesce(max(audit), 0) + 1, $1::bigint, $2::text, $3::text, $4::text, $5::text, $6::text, $7::text, $8::bytea,
        $9::text, $10::text
@@ -24,14 +24,14 @@ INSERT INTO audit (at, actor, action, target, reason, before, after, digest, rol
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)
 
 -- name: audit_newest
--- The newest entry of one kind about something: when, and what it became. $1 target $2 action $3 after
+-- Time and new value of the latest entry with this target and action. $1 target $2 action $3 after
 SELECT at, after FROM {schema}.audit
 WHERE target = $1::text AND action = $2::text AND at > $3::bigint
 ORDER BY audit DESC LIMIT 1
 
 -- name: audit_lately
--- Of the newest entries: how many tell of a change since, and by how many people; how many were looked at, and since when
--- the oldest of them is. $1 since $2 the action of refusals $3 what the engine is called $4 how many are looked at
+-- Summarize the newest entries: number of recent changes, distinct operators, entries scanned and oldest time scanned.
+-- $1 since $2 action of denied requests $3 redrive's own actor name $4 entries to scan
 SELECT count(CASE WHEN at >= $1::bigint AND action <> $2::text THEN 1 END),
        count(DISTINCT CASE WHEN at >= $1::bigint AND action <> $2::text AND actor <> $3::text THEN actor END),
        count(*), min(at)
@@ -44,7 +44,7 @@ WHERE audit > $1::bigint
 ORDER BY audit LIMIT $2::bigint
 
 -- name: audit_repairs (postgres)
--- How often the clock was set back, by hand: from, to. $1 the action
+-- Clock repairs as (old time, new time). $1 audit action
 SELECT before::bigint, after::bigint FROM {schema}.audit
 WHERE target = 'clock' AND action = $1::text ORDER BY audit
 

@@ -1,7 +1,7 @@
--- Breakers, and what attempts say of a destination's health.
+-- Circuit breakers and their per-destination windows of successes and failures.
 
 -- name: breaker_find
--- Where a destination's breaker stands. $1 destination
+-- Lock and read a destination's circuit breaker. $1 destination
 SELECT breaker, breaker_since, breaker_until, breaker_opens FROM {schema}.gate WHERE kind = 2 AND name = $1::text
 FOR UPDATE
 
@@ -17,8 +17,8 @@ SET breaker = excluded.breaker, breaker_since = excluded.breaker_since, breaker_
 RETURNING gate
 
 -- name: breaker_window_add
--- What attempts say of a destination's health; a window that is over begins anew. $1 destination $2 now $3 begun since
--- $4 succeeded $5 failed
+-- Add results to a destination's window, restarting the window if it has expired.
+-- $1 destination $2 now $3 earliest valid window start $4 succeeded $5 failed
 INSERT INTO {schema}.breaker_window AS w (destination, from_at, succeeded, failed)
 VALUES ($1::text, $2::bigint, $4::integer, $5::integer)
 ON CONFLICT (destination) DO UPDATE
@@ -32,24 +32,25 @@ RETURNING from_at, succeeded, failed
 DELETE FROM {schema}.breaker_window WHERE destination = $1::text
 
 -- name: breaker_windows_prune (postgres)
--- Windows that are over; one that somebody adds to begins anew. $1 begun before
+-- Delete expired windows. Locked windows are skipped because their writer restarts them. $1 started before
 DELETE FROM {schema}.breaker_window
 WHERE destination = ANY (ARRAY(
   SELECT w.destination FROM {schema}.breaker_window w WHERE w.from_at < $1::bigint FOR UPDATE SKIP LOCKED))
 
 -- name: breaker_windows_prune (sqlite)
--- Windows that are over. ?1 begun before
+-- Delete expired windows. ?1 started before
 DELETE FROM breaker_window WHERE from_at < ?1
 
 -- name: breakers_doubted
--- Destinations where something failed lately, or whose breaker is not closed: what ends there counts. $1 begun since
+-- Destinations whose results must be tracked: those with recent failures or a tripped breaker.
+-- $1 earliest valid window start
 SELECT destination FROM {schema}.breaker_window WHERE failed > 0 AND from_at >= $1::bigint
 UNION ALL
 SELECT name FROM {schema}.gate WHERE kind = 2 AND breaker > 0
 
 -- name: breakers_overdue
--- Destinations that a delivery has tried in vain so long after their breaker opened, which has not closed since.
--- $1 how long $2 limit $3 destination; null: any
+-- Enabled destinations whose trial deliveries still fail long after the breaker first opened.
+-- $1 minimum duration $2 limit $3 destination, or null for any
 SELECT g.name, g.breaker_opened
 FROM {schema}.gate g JOIN {schema}.destination d ON d.destination_id = g.name AND d.enabled = 1
 WHERE g.kind = 2 AND g.breaker = 1 AND g.breaker_since - g.breaker_opened >= $1::bigint

@@ -1,7 +1,10 @@
--- Claims: what is due is chosen in turn, charged and leased; and leases are extended.
+-- Claiming due deliveries fairly, and extending leases.
+--
+-- A route is a handler and envelope version, a share is a tenant, and a flow is one route, tenant and destination.
+-- Lanes: 0 first attempts, 1 retries, 2 replays. Stages: 0 ready queue, 1 scheduled for later, 2 isolated process.
 
 -- name: reserve (postgres)
--- See reserve_2. The order is Lease's, then available_at and info; the last row is no delivery.
+-- See reserve_2. Columns are in Lease order, followed by available_at and info. The last row is not a delivery.
 SELECT seq, delivery_id, handler, tenant, scope, destination, generation, attempt, max_attempts, deadline_at, fence,
        started_at, leased_until, deferrals, ambiguous, envelope_version, content_type, payload, payload_hash,
        policy_version, event_id, event_type, occurred_at, available_at, info
@@ -15,7 +18,7 @@ SELECT info FROM {schema}.reserve_2(0, ARRAY[-1]::bigint[], 1, 0, 0, 1000000, 0,
                                     '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}')
 
 -- name: reserve_without (postgres)
--- See reserve_without_1: reserve, and $19 [[handler, destination], ...] (JSON)
+-- See reserve_without_1. Takes the parameters of reserve, plus $19 excluded [[handler, destination], ...] (JSON)
 SELECT seq, delivery_id, handler, tenant, scope, destination, generation, attempt, max_attempts, deadline_at, fence,
        started_at, leased_until, deferrals, ambiguous, envelope_version, content_type, payload, payload_hash,
        policy_version, event_id, event_type, occurred_at, available_at, info
@@ -25,8 +28,8 @@ FROM {schema}.reserve_without_1($1::int, $2::text::bigint[], $3::int, $4::int, $
                                 $17::text::bigint[], $18::text::bigint[], $19::text)
 
 -- name: fair_without (sqlite)
--- Which of these deliveries are for a handler and destination that gets nothing now. ?1 seqs (JSON array)
--- ?2 [[handler, destination], ...] (JSON)
+-- The given deliveries whose (handler, destination) pair is excluded from this claim.
+-- ?1 seqs (JSON array) ?2 [[handler, destination], ...] (JSON)
 SELECT json_group_array(d.seq)
 FROM json_each(?1) c CROSS JOIN delivery d ON d.seq = c.value
 WHERE EXISTS (SELECT 1 FROM json_each(?2) w
@@ -37,7 +40,7 @@ WHERE EXISTS (SELECT 1 FROM json_each(?2) w
 SELECT lost, untouched FROM {schema}.extend_2($1::int, $2::text::bigint[], $3::text::bigint[], $4::bigint)
 
 -- name: claim_running (postgres)
--- Whether a server process is still at a claim, of any version, whose client is gone. $1 pid
+-- Whether the backend of a lost connection is still running any version of the claim function. $1 pid
 SELECT EXISTS (
   SELECT 1 FROM pg_stat_activity
   WHERE pid = $1::int AND pid <> pg_backend_pid() AND usename = session_user AND state <> 'idle'
@@ -45,9 +48,9 @@ SELECT EXISTS (
 )
 
 -- name: fair_look (sqlite)
--- What a claim has to look at, in one step: whether any gate is in force; whether a sleeper is due; which routes have
--- something in line, in which lane; which have something due that must be attempted alone; when the next sleeper is due.
--- Newer SQLite versions return a subquery's JSON as plain text, so a nested value needs json().
+-- Everything a claim needs up front, in one step: whether any gate row exists, the (route, lane) pairs with ready
+-- deliveries, whether an isolated attempt is due, and when the next scheduled delivery is due. Newer SQLite versions
+-- return a subquery's JSON as plain text, so a nested value needs json().
 -- ?1 routes (JSON array) ?2 now
 SELECT json_array(
   EXISTS (SELECT 1 FROM gate),
@@ -63,14 +66,14 @@ SELECT json_array(
    WHERE disposition = 0 AND hold = 0 AND stage = 1))
 
 -- name: fair_wake (sqlite)
--- What has slept long enough gets in line. ?1 now ?2 limit
+-- Move scheduled deliveries that are now due to the ready queue. ?1 now ?2 limit
 UPDATE delivery_state NOT INDEXED SET stage = 0
 WHERE seq IN (SELECT seq FROM delivery_state INDEXED BY delivery_state_asleep
               WHERE disposition = 0 AND hold = 0 AND stage = 1 AND available_at <= ?1
               ORDER BY available_at, seq LIMIT ?2)
 
 -- name: fair_sleep (sqlite)
--- In line, and not due: it sleeps until it is. ?1 [[route, lane, share, flow], ...] (JSON) ?2 now
+-- Move deliveries that are not due yet out of the ready queue. ?1 [[route, lane, share, flow], ...] (JSON) ?2 now
 UPDATE delivery_state NOT INDEXED SET stage = 1
 WHERE seq IN (SELECT s.seq FROM json_each(?1) c CROSS JOIN delivery_state s INDEXED BY delivery_state_fair
               ON s.route = json_extract(c.value, '$[0]') AND s.lane = json_extract(c.value, '$[1]')
@@ -80,7 +83,7 @@ WHERE seq IN (SELECT s.seq FROM json_each(?1) c CROSS JOIN delivery_state s INDE
               LIMIT 500)
 
 -- name: fair_solo (sqlite)
--- What must be attempted alone, oldest first. ?1 route ?2 now ?3 limit
+-- Due deliveries that must run in an isolated process, oldest first. ?1 route ?2 now ?3 limit
 SELECT json_group_array(seq) FROM (
   SELECT seq FROM delivery_state INDEXED BY delivery_state_solo
   WHERE disposition = 0 AND hold = 0 AND stage = 2 AND route = ?1 AND available_at <= ?2 AND deadline_at > ?2
@@ -88,8 +91,9 @@ SELECT json_group_array(seq) FROM (
 )
 
 -- name: fair_shares (sqlite)
--- The next shares in turn, from one to the next by the index: each with its first and its last flow, and, where that is one
--- and the same, so many due seqs of it. ?1 route ?2 lane ?3 after ?4 limit ?5 now ?6 limit for each
+-- The next shares in round-robin order, by loose index scan. Returns each share's first and last flow and, if it has
+-- only one flow, its due seqs.
+-- ?1 route ?2 lane ?3 after share ?4 share limit ?5 now ?6 seqs per share
 WITH RECURSIVE t (share, n) AS (
   SELECT (SELECT min(share) FROM delivery_state INDEXED BY delivery_state_fair
           WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = ?1 AND lane = ?2 AND share > ?3), 1
@@ -118,7 +122,7 @@ SELECT json_group_array(json_array(x.share, x.low, x.high, json(CASE WHEN x.low 
 FROM x
 
 -- name: fair_flows (sqlite)
--- Flows of shares, from the one after the given flow up to the last one, in order. One more is looked for than is used.
+-- Each share's flows in the range (after, until], in order. Reads one flow beyond the limit.
 -- ?1 route ?2 lane ?3 [[number, share, after, until], ...] (JSON) ?4 limit for each
 WITH RECURSIVE f (o, share, until, flow, n) AS (
   SELECT json_extract(c.value, '$[0]'), json_extract(c.value, '$[1]'), json_extract(c.value, '$[3]'),
@@ -136,7 +140,7 @@ WITH RECURSIVE f (o, share, until, flow, n) AS (
 SELECT json_group_array(json_array(o, flow)) FROM f WHERE flow IS NOT NULL AND flow <= until
 
 -- name: fair_take (sqlite)
--- What is due in these flows, so many of each, in order: one array of seqs for each flow.
+-- The due deliveries of these flows in claim order, as one array of seqs per flow.
 -- ?1 route ?2 lane ?3 [[share, flow], ...] (JSON) ?4 now ?5 limit ?6 offset
 SELECT json_group_array(json(seqs)) FROM (
   SELECT (SELECT json_group_array(seq) FROM (
@@ -149,8 +153,8 @@ SELECT json_group_array(json(seqs)) FROM (
 )
 
 -- name: fair_walk (sqlite)
--- The next flows after a place, share by share and flow by flow, from one to the next by the index; [null, -1] at the end of
--- them all. A step finds a flow, or that a share has no more (flow is null), or the next share (flow is -1).
+-- The next flows after a (share, flow) position, by loose index scan. [null, -1] marks the end. Each step finds a flow,
+-- the end of a share (flow is null) or the next share (flow is -1).
 -- ?1 route ?2 lane ?3 share ?4 flow ?5 steps
 WITH RECURSIVE t (share, flow, n) AS (
   SELECT ?3, ?4, 0
@@ -170,9 +174,10 @@ WITH RECURSIVE t (share, flow, n) AS (
 SELECT json_group_array(json_array(share, flow)) FROM t WHERE n > 0 AND (flow >= 0 OR share IS NULL)
 
 -- name: reserve_select (sqlite)
--- Deliveries about to be leased, in the order given, as one JSON array: a single step of a single statement, so that reading a
--- batch does not contend for the interpreter lock row by row. Short blobs as hex; the payloads end to end in a second
--- column, their lengths in the first: text to SQLite, which does not look into it, and read as bytes. ?1 seqs (JSON array)
+-- Read the deliveries to lease, in the given order, as one JSON array. A single result row avoids contending for the
+-- GIL once per delivery. Short blobs are hex-encoded. Payloads are concatenated in the second column, with their
+-- lengths in the first. SQLite passes that text through unvalidated, and the caller reads it as bytes.
+-- ?1 seqs (JSON array)
 SELECT json_group_array(json_array(seq, hex(delivery_id), handler, tenant, scope, destination, generation, attempt,
                                    max_attempts, deadline_at, fence, deferrals, ambiguous, envelope_version,
                                    content_type, length(payload), hex(payload_hash), policy_version, hex(event_id),
@@ -193,7 +198,8 @@ FROM (
 )
 
 -- name: reserve_update (sqlite)
--- Charge and lease, in one statement. By key: statistics taken while little was due make the ready index look cheaper.
+-- Lease deliveries and count the attempt. NOT INDEXED forces primary key lookups, because statistics from an idle
+-- ledger make the ready index look cheaper.
 -- ?1 seqs (JSON array) ?2 now ?3 worker ?4 leased_until
 UPDATE delivery_state NOT INDEXED
 SET disposition = 1, attempt = attempt + 1, fence = fence + 1, leased_by = ?3, leased_until = ?4, started_at = ?2
@@ -201,7 +207,7 @@ WHERE seq IN (SELECT value FROM json_each(?1))
   AND disposition = 0 AND hold = 0 AND attempt < max_attempts AND available_at <= ?2 AND deadline_at > ?2
 
 -- name: extend (sqlite)
--- Extend one lease, if it is still held; not one that ran out and whose place under a limit somebody else was given.
+-- Extend a lease that is still held, unless it expired and its concurrency permit was reassigned.
 -- ?1 seq ?2 fence ?3 worker ?4 leased_until ?5 now
 UPDATE delivery_state SET leased_until = max(leased_until, ?4)
 WHERE seq = ?1 AND fence = ?2 AND disposition = 1 AND leased_by = ?3
@@ -209,7 +215,7 @@ WHERE seq = ?1 AND fence = ?2 AND disposition = 1 AND leased_by = ?3
 RETURNING seq
 
 -- name: next_due (sqlite)
--- When the next waiting delivery of a route is due, of those due later than that. ?1 route ?2 after
+-- The earliest due time on a route after a given time. ?1 route ?2 after
 SELECT min(at) FROM (
   SELECT min(available_at) AS at FROM delivery_state WHERE disposition = 0 AND hold = 0 AND route = ?1 AND priority = 0
     AND available_at > ?2
@@ -229,8 +235,9 @@ SELECT min(at) FROM (
 SELECT now_us, due_at, ends_at FROM {schema}.look_1($1::text::bigint[], $2::bigint)
 
 -- name: outstanding (postgres)
--- Whether a route has anything leased, or waiting and not held. A lease lasts an hour at most, so waiting work whose
--- age ends later is not read. $1 route
+-- Whether a route has deliveries that are leased, or waiting and not held. Leases last at most an hour, so the index
+-- scan stops there.
+-- $1 route
 SELECT coalesce((SELECT true FROM {schema}.delivery_state
                  WHERE disposition = 0 AND hold = 0 AND route = $1::bigint
                  ORDER BY route, priority LIMIT 1),

@@ -1,7 +1,7 @@
--- Ending an attempt: its row, where the delivery stands then, and its history.
+-- Recording an attempt's outcome: the attempt row, the delivery's new state and its history.
 
 -- name: state_find
--- One delivery as it stands, locked until the transaction ends. $1 seq
+-- A delivery's current state, locked until the transaction ends. $1 seq
 SELECT s.disposition, s.generation, s.attempt, s.max_attempts, s.deadline_at, s.fence, s.leased_by, s.leased_until,
        s.started_at, s.deferrals, s.own_faults, s.ambiguous, s.cancel_requested, s.hold, s.last_category,
        s.available_at, d.handler, d.tenant, d.scope, d.destination,
@@ -13,7 +13,7 @@ WHERE s.seq = $1::bigint
 FOR UPDATE OF s
 
 -- name: states_find (postgres)
--- state_find for many, locked in order, each after its seq; without those that others have locked. $1 seqs
+-- Batch form of state_find, with seq as the first column. Locks in seq order and skips locked rows. $1 seqs
 SELECT s.seq, s.disposition, s.generation, s.attempt, s.max_attempts, s.deadline_at, s.fence, s.leased_by,
        s.leased_until, s.started_at, s.deferrals, s.own_faults, s.ambiguous, s.cancel_requested, s.hold,
        s.last_category, s.available_at, d.handler, d.tenant, d.scope, d.destination,
@@ -25,12 +25,14 @@ ORDER BY s.seq
 FOR UPDATE OF s SKIP LOCKED
 
 -- name: states_there (postgres)
--- Which of these deliveries are on the ledger, locked or not. $1 seqs
+-- The given deliveries that exist, whether locked or not. $1 seqs
 SELECT s.seq FROM {schema}.delivery_state s WHERE s.seq = ANY ($1::text::bigint[])
 
 -- name: state_close
--- Any end of a lease, or of waiting. $1 seq $2 fence $3 disposition $4 attempt $5 available_at $6 lane $7 hold
--- $8 deferrals $9 ambiguous $10 last_category $11 own_faults. An end that costs no attempt leaves a suspect one.
+-- End a lease, or finish a waiting delivery. An outcome that does not count as an attempt keeps the delivery marked for
+-- isolation (stage 2).
+-- $1 seq $2 fence $3 disposition $4 attempt $5 available_at $6 lane $7 hold $8 deferrals $9 ambiguous $10 last_category
+-- $11 own_faults
 UPDATE {schema}.delivery_state
 SET disposition = $3::smallint, attempt = $4::integer, available_at = $5::bigint, lane = coalesce($6::smallint, lane),
     stage = CASE WHEN $3::smallint <> 0 OR (stage = 2 AND $4::integer < attempt) THEN stage ELSE 1 END,
@@ -42,7 +44,7 @@ WHERE seq = $1::bigint AND fence = $2::bigint
 SELECT outcome FROM {schema}.attempt WHERE seq = $1::bigint AND fence = $2::bigint
 
 -- name: attempt_span
--- How many attempts a generation had, when, and whose it is.
+-- A generation's attempt count, first start, last end and delivery ID. $1 seq $2 generation
 SELECT count(*), min(started_at), max(ended_at), (SELECT delivery_id FROM {schema}.delivery WHERE seq = $1::bigint)
 FROM {schema}.attempt
 WHERE seq = $1::bigint AND generation = $2::integer
@@ -78,7 +80,7 @@ SELECT {schema}.close_1($1::int, $2::text::bigint[], $3::text::bigint[], $4::tex
                         $12::int, $13::int)
 
 -- name: success_attempts (sqlite)
--- The attempt rows of successes under their current, unexpired leases; must run before success_states.
+-- Insert attempt rows for successes whose leases are current and unexpired. Must run before success_states.
 -- ?1 JSON object {seq: fence * 2^40 + duration} ?2 now ?3 outcome ?4 category ?5 status ?6 flags
 INSERT INTO attempt (seq, fence, generation, number, worker, started_at, ended_at, duration, outcome, category, status,
                      deferrals, flags)
@@ -88,15 +90,15 @@ FROM json_each(?1) j CROSS JOIN delivery_state s NOT INDEXED ON s.seq = CAST(j.k
 WHERE s.fence = j.value >> 40 AND s.disposition = 1 AND s.leased_until > ?2
 
 -- name: success_states (sqlite)
--- ?1 the same JSON object ?2 disposition ?3 category
+-- ?1 the JSON object passed to success_attempts ?2 disposition ?3 category
 UPDATE delivery_state
 SET disposition = ?2, leased_by = NULL, leased_until = NULL, started_at = NULL, deferrals = 0, own_faults = 0,
     ambiguous = 0, last_category = ?3
 WHERE seq IN (SELECT CAST(key AS INTEGER) FROM json_each(?1))
 
 -- name: receiver_duplicate_add (postgres)
--- Count attempts that the receiver called duplicates, by destination, in this session's own rows: no other
--- transaction waits for them. $1 JSON object whose keys are seqs
+-- Count receiver-reported duplicates by destination, in per-session rows to avoid lock contention.
+-- $1 JSON object whose keys are seqs
 INSERT INTO {schema}.receiver_duplicate (destination, session, count)
 SELECT d.destination, pg_backend_pid(), count(*)
 FROM json_object_keys($1::text::json) AS j (key)
@@ -106,7 +108,7 @@ ORDER BY d.destination
 ON CONFLICT (destination, session) DO UPDATE SET count = receiver_duplicate.count + excluded.count
 
 -- name: receiver_duplicate_add (sqlite)
--- Count attempts that the receiver called duplicates, by destination. ?1 JSON object whose keys are seqs
+-- Count receiver-reported duplicates by destination. ?1 JSON object whose keys are seqs
 INSERT INTO receiver_duplicate (destination, count)
 SELECT d.destination, 1 FROM json_each(?1) j CROSS JOIN delivery d ON d.seq = CAST(j.key AS INTEGER)
 WHERE true

@@ -1,7 +1,7 @@
--- One delivery: its history for people, and what they do to it.
+-- A single delivery: its details, its history and operator actions on it.
 
 -- name: show (postgres)
--- One delivery for people. The order is DeliveryView.from_row's. $1 seq
+-- One delivery, with columns in DeliveryView.from_row order. $1 seq
 SELECT d.delivery_id, d.handler, d.tenant, d.scope, d.destination, d.key, e.event_id, e.event_type, e.event_key,
        s.disposition, s.hold, s.generation, s.attempt, s.max_attempts, s.deadline_at, s.available_at, s.fence,
        s.lane, s.priority, s.last_category, s.ambiguous, s.cancel_requested, s.deferrals, d.first_queued_at,
@@ -43,12 +43,12 @@ SELECT d.content_type, coalesce(d.payload, e.payload) FROM delivery d LEFT JOIN 
 WHERE d.seq = ?1
 
 -- name: payload_size
--- In bytes. $1 seq
+-- Payload size in bytes. $1 seq
 SELECT length(coalesce(d.payload, (SELECT e.payload FROM {schema}.event e WHERE e.event_seq = d.event_seq)))
 FROM {schema}.delivery d WHERE d.seq = $1::bigint
 
 -- name: attempts (postgres)
--- Attempts of one delivery that have ended. The order is AttemptView.from_row's. $1 seq
+-- A delivery's completed attempts, with columns in AttemptView.from_row order. $1 seq
 SELECT a.number, a.generation, a.fence, (SELECT w.name FROM {schema}.worker w WHERE w.worker = a.worker),
        a.started_at, a.ended_at, a.duration, a.outcome, a.category, a.status, a.retry_after, a.next_at, a.deferrals,
        a.flags, a.excerpt
@@ -64,7 +64,7 @@ WHERE a.seq = ?1
 ORDER BY a.fence
 
 -- name: tried (postgres)
--- What the attempts of many deliveries showed: the seq, what domain.effect.Tried has, in its order, and the last exception.
+-- The attempts of several deliveries: seq, the fields of domain.effect.Tried, and the exception class.
 -- $1 JSON array of seqs
 SELECT a.seq, a.generation, a.number, a.outcome, a.category, a.flags, a.status,
        CASE WHEN a.status IS NULL THEN a.excerpt END
@@ -95,7 +95,7 @@ SELECT d.seq, d.delivery_id, d.destination FROM {schema}.event e JOIN {schema}.d
 WHERE e.event_id = $1::bytea ORDER BY d.seq LIMIT $2::bigint
 
 -- name: events_among (postgres)
--- Those of many events that are there. $1 their IDs, end to end
+-- The given events that exist. $1 concatenated event IDs
 SELECT e.event_id FROM generate_series(1, length($1::bytea), 16) AS part (at)
 CROSS JOIN LATERAL (SELECT event_id FROM {schema}.event WHERE event_id = substr($1::bytea, part.at, 16) OFFSET 0) e
 
@@ -104,7 +104,7 @@ WITH RECURSIVE part (at) AS (SELECT 1 UNION ALL SELECT at + 16 FROM part WHERE a
 SELECT e.event_id FROM part CROSS JOIN event e ON e.event_id = substr(?1, part.at, 16)
 
 -- name: identities_among (postgres)
--- The same of deliveries: their seqs.
+-- The seqs of the given deliveries that exist. $1 concatenated delivery IDs
 SELECT i.seq FROM generate_series(1, length($1::bytea), 16) AS part (at)
 CROSS JOIN LATERAL (SELECT seq FROM {schema}.identity WHERE delivery_id = substr($1::bytea, part.at, 16) OFFSET 0) i
 
@@ -131,7 +131,7 @@ WHERE seq = $1::bigint
 ORDER BY transition
 
 -- name: repeats (postgres)
--- Enqueues that found the delivery there, as far as they are listed. $1 seq
+-- A delivery's individually recorded duplicate and conflicting enqueues. $1 seq
 SELECT row_number() OVER (ORDER BY repeat), at, decided, path, producer FROM {schema}.repeat WHERE seq = $1::bigint
 ORDER BY repeat
 
@@ -139,33 +139,33 @@ ORDER BY repeat
 SELECT number, at, decided, path, producer FROM repeat WHERE seq = ?1 ORDER BY number
 
 -- name: repeats_of (postgres)
--- ... and all of them, counted. $1 seq
+-- Total numbers of a delivery's duplicate and conflicting enqueues. $1 seq
 SELECT sum(duplicates)::bigint, sum(conflicts)::bigint FROM {schema}.repeat_count WHERE seq = $1::bigint GROUP BY seq
 
 -- name: repeats_of (sqlite)
 SELECT duplicates, conflicts FROM repeat_count WHERE seq = ?1
 
 -- name: first_budget
--- What generation 0 was granted. $1 seq
+-- The retry budget of generation 0. $1 seq
 SELECT max_attempts, deadline_at, first_hold, policy_version FROM {schema}.delivery WHERE seq = $1::bigint
 
 -- name: standing
--- Locked: what is decided by it is written in the same transaction.
+-- Lock and read a delivery's state before changing it. $1 seq
 SELECT disposition, generation, fence FROM {schema}.delivery_state WHERE seq = $1::bigint FOR UPDATE
 
 -- name: stands
--- The same, for whoever only looks. $1 seq
+-- Read a delivery's state without locking it. $1 seq
 SELECT disposition, generation FROM {schema}.delivery_state WHERE seq = $1::bigint
 
 -- name: cancel_waiting
--- disposition + 0: by key, never through a partial index that statistics make look cheaper.
+-- disposition + 0 forces a primary key lookup, even if statistics favour a partial index.
 UPDATE {schema}.delivery_state SET disposition = 5, hold = 0 WHERE seq = $1::bigint AND disposition + 0 = 0
 
 -- name: cancel_request
--- disposition + 0: by key, never through a partial index that statistics make look cheaper.
+-- disposition + 0 forces a primary key lookup, even if statistics favour a partial index.
 UPDATE {schema}.delivery_state SET cancel_requested = 1
 WHERE seq = $1::bigint AND disposition + 0 = 1 AND cancel_requested = 0
 
 -- name: hold_one
--- Hold or release one waiting delivery. disposition + 0: by key, never through a partial index. $1 seq $2 hold
+-- Add or remove a hold on one waiting delivery. disposition + 0 forces a primary key lookup. $1 seq $2 hold
 UPDATE {schema}.delivery_state SET hold = $2::smallint WHERE seq = $1::bigint AND disposition + 0 = 0

@@ -1,4 +1,4 @@
--- Destinations, what is held for them, and those that are disabled by themselves.
+-- Webhook destinations, their held deliveries, and automatic disabling.
 
 -- name: destination_find
 SELECT destination_id, tenant, name, scope, url, enabled, settings, disabled_at, disabled_why, created_at, updated_at,
@@ -35,8 +35,7 @@ WHERE destination_id = $1::text
 UPDATE {schema}.destination SET credential = $2::text WHERE destination_id = $1::text
 
 -- name: destination_policy (postgres)
--- What a destination's settings grant: the fan-out is decided in SQL.
--- $1 destination_id $2 policy_version $3 max_attempts $4 max_age
+-- Store a destination's retry policy for fan-out in SQL. $1 destination_id $2 policy_version $3 max_attempts $4 max_age
 UPDATE {schema}.destination SET policy_version = $2::bigint, max_attempts = $3::integer, max_age = $4::bigint
 WHERE destination_id = $1::text
 
@@ -46,20 +45,21 @@ UPDATE {schema}.destination SET enabled = $2::smallint, disabled_at = $3::bigint
 WHERE destination_id = $1::text AND enabled <> $2::smallint
 
 -- name: destination_taken_over
--- Disabled by itself, and from now on by an operator. $1 destination $2 why $3 now
+-- Convert an automatic disable to a manual one. $1 destination $2 reason $3 now
 UPDATE {schema}.destination SET disabled_why = $2::text, updated_at = $3::bigint, probe_at = NULL, probe_seq = NULL
 WHERE destination_id = $1::text AND enabled = 0 AND probe_at IS NOT NULL
 
 -- name: destination_gone
--- Whether a 410 ever disabled a destination: redrive's own decision, so it is in the audit. $1 destination
+-- Whether the audit log shows that a 410 response ever disabled the destination. $1 destination
 SELECT EXISTS (
     SELECT 1 FROM {schema}.audit
     WHERE target = $1::text AND action = 'destination.disable' AND actor = 'redrive' AND reason = '410 Gone'
 )
 
 -- name: hold_pending (postgres)
--- Whether a destination has a waiting delivery that is not held. The destination's deliveries lead, whatever the
--- statistics say (OFFSET 0 keeps the subqueries apart). $1 destination
+-- Whether a destination has a waiting delivery that is not held. OFFSET 0 prevents subquery flattening, so the
+-- destination's deliveries drive the join regardless of statistics.
+-- $1 destination
 SELECT EXISTS (
   SELECT 1
   FROM (
@@ -78,10 +78,10 @@ SELECT EXISTS (
 )
 
 -- name: hold_destination (postgres)
--- Hold or release a chunk of a destination's waiting deliveries, locked in seq order; whoever holds a lock is waited
--- for. Deliveries lead, whatever the statistics say: the row comparison rules out a walk along delivery's key, and a
--- locking subquery is never turned into a join.
--- $1 destination $2 limit $3 hold $4 from hold $5 after seq
+-- Add or remove the hold on a batch of a destination's waiting deliveries. Locks in seq order and waits for locks. The
+-- plan is fixed regardless of statistics: the row comparison rules out a primary key scan of delivery, and a locking
+-- subquery is never flattened into a join.
+-- $1 destination $2 limit $3 new hold $4 old hold $5 after seq
 UPDATE {schema}.delivery_state SET hold = $3::smallint
 WHERE seq = ANY (ARRAY (
   SELECT s.seq
@@ -99,8 +99,8 @@ WHERE seq = ANY (ARRAY (
 RETURNING seq, generation, fence
 
 -- name: hold_destination (sqlite)
--- Hold or release a chunk of a destination's waiting deliveries. ?1 destination ?2 limit ?3 hold ?4 from hold
--- ?5 after seq
+-- Add or remove the hold on a batch of a destination's waiting deliveries.
+-- ?1 destination ?2 limit ?3 new hold ?4 old hold ?5 after seq
 UPDATE delivery_state SET hold = ?3
 WHERE seq IN (
   SELECT d.seq FROM delivery d INDEXED BY delivery_by_destination CROSS JOIN delivery_state s ON s.seq = d.seq
@@ -110,7 +110,7 @@ WHERE seq IN (
 RETURNING seq, generation, fence
 
 -- name: hold_destinations (postgres)
--- The destination of each flow that has something held, from one flow to the next by the index.
+-- The destination of each flow with held deliveries, by loose index scan.
 WITH RECURSIVE f (flow) AS (
   (SELECT flow FROM {schema}.delivery_state WHERE hold <> 0 ORDER BY flow LIMIT 1)
   UNION ALL
@@ -122,8 +122,8 @@ SELECT (SELECT d.destination FROM {schema}.delivery d
 FROM f WHERE f.flow IS NOT NULL
 
 -- name: hold_destinations (sqlite)
--- The destination of each flow that has something held, from one flow to the next by the index. Looked up in a scalar
--- subquery: for a join, SQLite may first read all of delivery into a Bloom filter.
+-- The destination of each flow with held deliveries, by loose index scan. This uses a scalar subquery because, for a
+-- join, SQLite may first read all of delivery into a Bloom filter.
 WITH RECURSIVE f (flow) AS (
   SELECT min(flow) FROM delivery_state INDEXED BY delivery_state_held WHERE hold <> 0
   UNION ALL
@@ -136,7 +136,7 @@ SELECT (SELECT d.destination FROM delivery_state s INDEXED BY delivery_state_hel
 FROM f WHERE f.flow IS NOT NULL
 
 -- name: destinations_to_tell
--- Destinations that were disabled by themselves: not announced yet, or to be tried again. $1 now $2 limit
+-- Automatically disabled destinations that are not announced yet or are due for a trial delivery. $1 now $2 limit
 SELECT destination_id, tenant, name, disabled_at, disabled_why, coalesce(announced_at, 0) = disabled_at, probe_at
 FROM {schema}.destination
 WHERE enabled = 0 AND probe_at IS NOT NULL
@@ -148,12 +148,12 @@ ORDER BY destination_id LIMIT $2::bigint
 UPDATE {schema}.destination SET announced_at = $2::bigint WHERE destination_id = $1::text
 
 -- name: destination_probe
--- When a destination that was disabled by itself is tried again, and with which delivery. $1 destination $2 probe_at
--- $3 probe_seq
+-- Set the time and delivery of an automatically disabled destination's next trial.
+-- $1 destination $2 probe_at $3 probe_seq
 UPDATE {schema}.destination SET probe_at = $2::bigint, probe_seq = $3::bigint WHERE destination_id = $1::text
 
 -- name: probe_pick (postgres)
--- The oldest delivery that waits held for a destination and is due. $1 destination $2 now
+-- The oldest due delivery that is held for a disabled destination. $1 destination $2 now
 SELECT s.seq, s.generation, s.fence
 FROM (SELECT d.seq FROM {schema}.delivery d WHERE d.destination = $1::text AND d.handler = 'webhook'
       ORDER BY d.destination, d.seq OFFSET 0) d
@@ -170,8 +170,7 @@ WHERE d.destination = ?1 AND d.handler = 'webhook' AND s.disposition = 0 AND s.h
 ORDER BY d.seq LIMIT 1
 
 -- name: destination_tried
--- The delivery that tries a destination has ended; none, if that is another one or nobody tries it any more.
--- $1 destination $2 seq
+-- Clear a finished trial delivery. Changes nothing unless it is the destination's current trial. $1 destination $2 seq
 UPDATE {schema}.destination SET probe_seq = NULL WHERE destination_id = $1::text AND probe_seq = $2::bigint
 
 -- name: receiver_duplicate_find (postgres)
@@ -181,12 +180,12 @@ SELECT sum(count)::bigint FROM {schema}.receiver_duplicate WHERE destination = $
 SELECT count FROM receiver_duplicate WHERE destination = ?1
 
 -- name: destination_changes
--- When a destination's settings were changed, and what they became. $1 destination
+-- The time and new values of each change to a destination's settings. $1 destination
 SELECT at, after FROM {schema}.audit WHERE target = $1::text AND action = 'destination.change'
 
 -- name: receiver_duplicate_since (postgres)
--- How many repeats (flag 2) a destination's receiver has reported after a time, of its newest deliveries. $1 destination
--- $2 after $3 how many are looked at
+-- Count receiver-reported duplicates (flag 2) among a destination's newest deliveries.
+-- $1 destination $2 ended after $3 deliveries to scan
 SELECT count(*)
 FROM (SELECT seq FROM {schema}.delivery WHERE destination = $1::text ORDER BY destination DESC, seq DESC LIMIT $3::bigint) d
 CROSS JOIN LATERAL (SELECT a.flags, a.ended_at FROM {schema}.attempt a WHERE a.seq = d.seq OFFSET 0) a

@@ -1,7 +1,7 @@
--- What `redrive doctor` looks at: the newest deliveries and what became of them.
+-- Queries for `redrive doctor`, which samples the newest deliveries and their outcomes.
 
 -- name: doctor_deliveries (postgres)
--- The newest deliveries, and what each is about. $1 cap
+-- The newest deliveries, with their idempotency keys. $1 cap
 SELECT d.seq, d.delivery_id, d.handler, d.tenant, d.destination, coalesce(e.event_key, d.key), d.payload_hash,
        d.max_attempts, d.deadline_at, d.first_queued_at
 FROM {schema}.delivery d
@@ -19,7 +19,7 @@ ORDER BY d.seq DESC
 LIMIT ?1
 
 -- name: doctor_attempts
--- What their attempts showed. $1 first seq $2 cap
+-- The attempts of the sampled deliveries. $1 first seq $2 cap
 SELECT seq, generation, number, ended_at, outcome, category, flags
 FROM {schema}.attempt
 WHERE seq >= $1::bigint
@@ -27,7 +27,7 @@ ORDER BY seq DESC, fence DESC
 LIMIT $2::bigint
 
 -- name: doctor_generations
--- How often they were brought back, and with which budget; not what a halt took back unbegun. $1 first seq $2 cap
+-- The replays of the sampled deliveries and their retry budgets, excluding withdrawn ones. $1 first seq $2 cap
 SELECT g.seq, g.generation, g.max_attempts, g.deadline_at, g.opened_at
 FROM {schema}.generation g
 WHERE g.seq >= $1::bigint
@@ -37,13 +37,13 @@ ORDER BY g.seq DESC, g.generation DESC
 LIMIT $2::bigint
 
 -- name: doctor_left
--- How many of a plan have not gone out and are dead still: others may have been brought back by another. $1 redrive
+-- Count a plan's unreleased items that are still open dead letters. Another plan may have replayed the rest. $1 redrive
 SELECT count(*) FROM {schema}.redrive_item i
 JOIN {schema}.dead_letter x ON x.dead_letter = i.dead_letter AND x.seq = i.seq
 WHERE i.redrive = $1::bigint AND i.state = 'to_go' AND x.state = 'open'
 
 -- name: doctor_repeats
--- When they were enqueued again, and by whom. $1 first seq $2 cap
+-- The time and producer of repeated enqueues of the sampled deliveries. $1 first seq $2 cap
 SELECT seq, at, producer FROM {schema}.repeat WHERE seq >= $1::bigint ORDER BY seq DESC LIMIT $2::bigint
 
 -- name: doctor_schedules
@@ -51,7 +51,7 @@ SELECT seq, at, producer FROM {schema}.repeat WHERE seq >= $1::bigint ORDER BY s
 SELECT name FROM {schema}.job_schedule ORDER BY name LIMIT $1::bigint
 
 -- name: doctor_aged
--- Which of them died since the next attempt would have come too late, and in which generation. $1 first seq $2 cap
+-- Generations that were dead-lettered because the next retry would have exceeded the maximum age. $1 first seq $2 cap
 SELECT seq, generation
 FROM {schema}.dead_letter
 WHERE seq >= $1::bigint AND cause = 'age_exhausted' AND attempts > 0

@@ -1,7 +1,7 @@
--- What waits and what is due, by route, flow and tenant.
+-- Counts of waiting and due deliveries by route, flow and tenant. claim.sql defines these terms.
 
 -- name: route_name (postgres)
--- What a route with something waiting stands for. $1 route
+-- The handler and envelope version of a route that has waiting deliveries. $1 route
 SELECT d.handler, d.envelope_version
 FROM {schema}.delivery d
 WHERE d.seq = (SELECT s.seq FROM {schema}.delivery_state s
@@ -15,7 +15,7 @@ WHERE s.disposition = 0 AND s.hold = 0 AND s.route = ?1
 LIMIT 1
 
 -- name: routes_waiting (postgres)
--- Every route that has something waiting: from one to the next, by the index. $1 cap
+-- All routes with waiting deliveries that are not held, by loose index scan. $1 cap
 WITH RECURSIVE r (route) AS (
   (SELECT route FROM {schema}.delivery_state WHERE disposition = 0 AND hold = 0 ORDER BY route LIMIT 1)
   UNION ALL
@@ -67,9 +67,9 @@ SELECT count(*), min(available_at) FROM (
 )
 
 -- name: due (postgres)
--- What is due now, up to a cap, since when the oldest is, when the next one will be, and the open leases: how many, and
--- how many have run out. By indexes alone: a few steps for each route and priority, and the due ones. A lease lasts an
--- hour at most, so waiting work whose age ends later is not read for them. $1 now $2 cap $3 most routes
+-- Capped due count, oldest due time, next due time, lease count and expired lease count. Reads a few index entries per
+-- route and priority, plus the due rows. Leases last at most an hour, so the index scan stops there.
+-- $1 now $2 cap $3 route limit
 WITH RECURSIVE
 route (route) AS (
   (SELECT route FROM {schema}.delivery_state WHERE disposition = 0 AND hold = 0 ORDER BY route LIMIT 1)
@@ -109,9 +109,9 @@ WHERE disposition <= 1
   AND disposition = 1
 
 -- name: due (sqlite)
--- What is due now, up to a cap, since when the oldest is, when the next one will be, and the open leases: how many, and
--- how many have run out. By the ready index alone: a few steps for each route and priority, and the due ones.
--- ?1 now ?2 cap ?3 most routes
+-- Capped due count, oldest due time, next due time, lease count and expired lease count. Reads a few index entries per
+-- route and priority, plus the due rows.
+-- ?1 now ?2 cap ?3 route limit
 WITH RECURSIVE
 route (route) AS (
   SELECT min(route) FROM delivery_state INDEXED BY delivery_state_ready WHERE disposition = 0 AND hold = 0
@@ -147,7 +147,7 @@ SELECT (SELECT count(*) FROM (
 FROM ends
 
 -- name: due_in_line (postgres)
--- What of some flows is due and in line, up to a cap, and since when.
+-- Capped count and oldest due time of these flows' due deliveries in the ready queue.
 -- $1 [[route, lane, share, flow], ...] (JSON) $2 now $3 cap
 SELECT count(*), min(available_at) FROM (
   SELECT s.available_at
@@ -174,8 +174,9 @@ SELECT count(*), min(available_at) FROM (
 )
 
 -- name: due_flows (postgres)
--- The flows that have something in line, from one to the next by the index: whether any of it is due, and what tells which
--- gates stand over it, which all of its deliveries have in common. $1 now $2 cap
+-- The flows in the ready queue, by loose index scan. Returns whether each has a due delivery, and the names of its
+-- limit scopes, which all its deliveries share.
+-- $1 now $2 cap
 WITH RECURSIVE t (route, lane, share, flow, seq, n) AS (
   SELECT (-9223372036854775808)::bigint, 0::smallint, 0::bigint, 0::bigint, 0::bigint, 0::bigint
   UNION ALL
@@ -226,8 +227,9 @@ LEFT JOIN destination x ON x.destination_id = d.destination AND d.handler = 'web
 WHERE t.n > 0
 
 -- name: due_aside (postgres)
--- What is due and not in line, because it slept or is to be attempted alone: by flow, how much, since when, and what tells
--- which gates stand over it. $1 now $2 cap for each of the two
+-- Due deliveries outside the ready queue (scheduled or isolated), by flow: count, oldest due time and the names of the
+-- limit scopes.
+-- $1 now $2 cap per stage
 WITH due AS MATERIALIZED (
   (SELECT route, flow, available_at, seq FROM {schema}.delivery_state
    WHERE disposition = 0 AND hold = 0 AND stage = 1 AND available_at <= $1::bigint

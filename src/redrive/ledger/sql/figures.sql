@@ -1,4 +1,4 @@
--- What workers did, minute by minute, and the figures made of it.
+-- Per-minute worker statistics and their aggregates.
 
 -- name: worker_minute_add
 -- $1 minute $2 worker $3 claims $4 empty $5 lock_wait $6 attempts $7 busy
@@ -25,13 +25,13 @@ SET served = t.served + excluded.served, dwell = t.dwell + excluded.dwell,
 DELETE FROM {schema}.tenant_minute WHERE minute < $1::bigint
 
 -- name: figures_work
--- What workers did since. $1 since
+-- Totals of worker activity. $1 since
 SELECT coalesce(sum(claims), 0)::bigint, coalesce(sum(empty), 0)::bigint, coalesce(sum(lock_wait), 0)::bigint,
        coalesce(sum(attempts), 0)::bigint, coalesce(sum(busy), 0)::bigint
 FROM {schema}.worker_minute WHERE minute >= $1::bigint
 
 -- name: figures_slots
--- For how long there were slots, in all, since: slots times microseconds. $1 since $2 now $3 seen since, to be live
+-- Total worker capacity in a period, in slot-microseconds. $1 since $2 now $3 heartbeat cutoff for live workers
 SELECT coalesce(sum(slots * greatest(0, least(ended, $2::bigint) - greatest(started_at, $1::bigint))), 0)::bigint FROM (
   SELECT slots, started_at,
          coalesce(stopped_at, CASE WHEN seen_at >= $3::bigint THEN $2::bigint ELSE seen_at END) AS ended
@@ -39,18 +39,18 @@ SELECT coalesce(sum(slots * greatest(0, least(ended, $2::bigint) - greatest(star
 ) AS w
 
 -- name: figures_fleet
--- What live workers execute, and in how many slots. $1 seen since $2 cap
+-- The routes and slot count of each live worker. $1 seen since $2 cap
 SELECT routes, slots FROM {schema}.worker
 WHERE stopped_at IS NULL AND seen_at >= $1::bigint ORDER BY worker DESC LIMIT $2::bigint
 
 -- name: figures_tenants
--- What each tenant was given since, and how long it had been due. $1 since $2 cap
+-- Each tenant's attempt count, and total and maximum queue wait time. $1 since $2 cap
 SELECT tenant, sum(served)::bigint, sum(dwell)::bigint, max(dwell_max) FROM {schema}.tenant_minute
 WHERE minute >= $1::bigint GROUP BY tenant LIMIT $2::bigint
 
 -- name: figures_shares (postgres)
--- Who has something in line, from one share to the next by the index: the share, its first delivery, and since when
--- that is due. $1 route $2 lane $3 cap
+-- The shares (tenants) in the ready queue, by loose index scan, each with its first delivery and due time.
+-- $1 route $2 lane $3 cap
 WITH RECURSIVE t (share, seq, available_at, n) AS (
   (SELECT share, seq, available_at, 1::bigint FROM {schema}.delivery_state
    WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = $1::bigint AND lane = $2::smallint
@@ -84,15 +84,15 @@ FROM t CROSS JOIN delivery_state s ON s.seq = (
 WHERE t.share IS NOT NULL
 
 -- name: figures_span
--- The first and the last delivery.
+-- The lowest and highest delivery seq.
 SELECT (SELECT min(seq) FROM {schema}.delivery), (SELECT max(seq) FROM {schema}.delivery)
 
 -- name: figures_from
--- The first delivery from a key on, and when it was accepted. $1 seq
+-- The first delivery at or after a seq, and its enqueue time. $1 seq
 SELECT seq, first_queued_at FROM {schema}.delivery WHERE seq >= $1::bigint ORDER BY seq LIMIT 1
 
 -- name: figures_arrivals (postgres)
--- What was accepted since, of one handler and in all, of the newest that are looked at.
+-- Count recent enqueues among the newest deliveries, for one handler and in total.
 -- $1 first seq $2 since $3 handler (null: any) $4 cap
 SELECT count(*) FILTER (WHERE first_queued_at >= $2::bigint AND ($3::text IS NULL OR handler = $3::text)),
        count(*) FILTER (WHERE first_queued_at >= $2::bigint)
@@ -106,8 +106,7 @@ SELECT count(CASE WHEN first_queued_at >= ?2 AND (?3 IS NULL OR handler = ?3) TH
 FROM (SELECT first_queued_at, handler FROM delivery WHERE seq >= ?1 ORDER BY seq DESC LIMIT ?4)
 
 -- name: figures_arrivals_destination (postgres)
--- What was accepted for one destination since, of the newest that are looked at.
--- $1 first seq $2 since $3 destination $4 cap
+-- Count recent enqueues among a destination's newest deliveries. $1 first seq $2 since $3 destination $4 cap
 SELECT count(*) FILTER (WHERE first_queued_at >= $2::bigint) FROM (
   SELECT first_queued_at FROM {schema}.delivery
   WHERE (destination, seq) >= ($3::text, $1::bigint) AND (destination, seq) <= ($3::text, 9223372036854775807)
@@ -121,8 +120,7 @@ SELECT count(CASE WHEN d.first_queued_at >= ?2 THEN 1 END) FROM (
 ) n CROSS JOIN delivery d ON d.seq = n.seq
 
 -- name: figures_arrivals_tenant (postgres)
--- What was accepted for one tenant since, of the newest that are looked at.
--- $1 first seq $2 since $3 tenant $4 cap
+-- Count recent enqueues among a tenant's newest deliveries. $1 first seq $2 since $3 tenant $4 cap
 SELECT count(*) FILTER (WHERE first_queued_at >= $2::bigint) FROM (
   SELECT first_queued_at FROM {schema}.delivery
   WHERE (tenant, seq) >= ($3::text, $1::bigint) AND (tenant, seq) <= ($3::text, 9223372036854775807)
@@ -136,8 +134,9 @@ SELECT count(CASE WHEN d.first_queued_at >= ?2 THEN 1 END) FROM (
 ) n CROSS JOIN delivery d ON d.seq = n.seq
 
 -- name: figures_ended (postgres)
--- Of the deliveries about where work is done now, those that have ended: their attempts, and how many they are. A lease
--- lasts an hour at most. $1 now $2 how many are looked at
+-- Total attempts and number of finished deliveries, in a sample that ends at the newest leased delivery. Leases last at
+-- most an hour, so the index scan stops there.
+-- $1 now $2 sample size
 SELECT coalesce(sum(attempt), 0)::bigint, count(*) FROM (
   SELECT attempt, disposition FROM {schema}.delivery_state
   WHERE seq <= coalesce((SELECT max(l.seq + 0) FROM {schema}.delivery_state l
@@ -150,8 +149,8 @@ SELECT coalesce(sum(attempt), 0)::bigint, count(*) FROM (
 ) AS newest WHERE disposition IN (2, 3, 4)
 
 -- name: figures_ended (sqlite)
--- Of the deliveries about where work is done now, those that have ended: their attempts, and how many they are.
--- ?1 now ?2 how many are looked at
+-- Total attempts and number of finished deliveries, in a sample that ends at the newest leased delivery.
+-- ?1 now ?2 sample size
 SELECT coalesce(sum(attempt), 0), count(*) FROM (
   SELECT attempt, disposition FROM delivery_state
   WHERE seq <= coalesce((SELECT max(seq) FROM delivery_state INDEXED BY delivery_state_leased

@@ -1,21 +1,21 @@
--- Gates: limits and blocks, their names and their history.
+-- Limit scopes (gates): their limits, blocks, names and history.
 
 -- name: gates_lock (postgres)
--- Claims share it: whoever takes it alone decides between two claims, never during one.
+-- Claims hold this lock in shared mode, so an exclusive holder changes limits only between claims.
 SELECT pg_advisory_xact_lock({schema}.gates_key())
 
 -- name: gates_lock (sqlite)
--- Whoever writes has the file's write lock already.
+-- No-op: the transaction already holds SQLite's write lock.
 SELECT 1
 
 -- name: gate_rows_lock (postgres)
--- Lock these gates in the order of their numbers, as claims do. $1 [{kind, name}]
+-- Lock gate rows in primary key order, as claims do. $1 [{kind, name}]
 SELECT g.gate FROM {schema}.gate g
 WHERE (g.kind, g.name) IN (SELECT j.kind, j.name FROM json_to_recordset($1::text::json) j (kind smallint, name text))
 ORDER BY g.gate FOR UPDATE
 
 -- name: gates_make (postgres)
--- A row for each of these gates that has none, in their order. $1 [{kind, name}]
+-- Insert any missing gate rows, in the given order. $1 [{kind, name}]
 INSERT INTO {schema}.gate (kind, name)
 SELECT j.kind, j.name
 FROM ROWS FROM (json_to_recordset($1::text::json) AS (kind smallint, name text)) WITH ORDINALITY j (kind, name, o)
@@ -32,7 +32,7 @@ SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat
 FROM {schema}.gate g WHERE g.kind = $1::smallint AND g.name = $2::text
 
 -- name: gate_list
--- Gates with something in force, as gates.StoredGate. $1 limit
+-- All gate rows, as gates.StoredGate. $1 limit
 SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat_ns, g.concurrency, g.weight,
        g.max_waiting, g.when_full, g.origin, g.limited_by, g.limited_at, g.blocked_at, g.blocked_until, g.blocked_why,
        g.pause, g.paused_until, g.breaker, g.breaker_since, g.breaker_until, g.breaker_opens, g.probe_seq,
@@ -41,7 +41,7 @@ SELECT g.kind, g.name, g.gate, g.tokens, g.per_us, g.interval_ns, g.burst, g.tat
 FROM {schema}.gate g ORDER BY g.kind, g.name LIMIT $1::bigint
 
 -- name: gate_seen (postgres)
--- Whether a gate has a row, or what it would stand over was ever seen. $1 kind $2 name
+-- Whether a scope has a gate row, or its name appears in any worker, delivery or destination. $1 kind $2 name
 SELECT EXISTS (SELECT 1 FROM {schema}.gate WHERE kind = $1::smallint AND name = $2::text) OR CASE $1::smallint
   WHEN 1 THEN EXISTS (SELECT 1 FROM {schema}.worker w, json_array_elements(w.routes::json) r WHERE r ->> 0 = $2::text)
   WHEN 2 THEN EXISTS (SELECT 1 FROM {schema}.delivery WHERE destination = $2::text)
@@ -59,7 +59,7 @@ SELECT EXISTS (SELECT 1 FROM gate WHERE kind = ?1 AND name = ?2) OR CASE ?1
 END
 
 -- name: gate_names (postgres)
--- Names that are known of one kind of gates; of those that work has, 10,000 at most. $1 kind
+-- Known scope names of one kind, including at most 10,000 taken from deliveries. $1 kind
 WITH RECURSIVE
 d (name) AS (
   (SELECT destination FROM {schema}.delivery WHERE $1::smallint = 2 AND destination > '' ORDER BY destination LIMIT 1)
@@ -106,8 +106,9 @@ UNION SELECT json_extract(r.value, '$[0]') FROM worker w, json_each(w.routes) r 
 SELECT credential FROM {schema}.destination WHERE destination_id = $1::text
 
 -- name: gate_limit_set
--- Set what a gate permits. A bucket whose rate changes is full, and not fuller. $1 kind $2 name $3 tokens $4 per_us
--- $5 interval_ns $6 burst $7 concurrency $8 weight $9 max_waiting $10 when_full $11 origin $12 actor $13 now
+-- Set a scope's limits. Changing the rate or burst resets the token bucket to full.
+-- $1 kind $2 name $3 tokens $4 per_us $5 interval_ns $6 burst $7 concurrency $8 weight $9 max_waiting $10 when_full $11
+-- origin $12 actor $13 now
 INSERT INTO {schema}.gate AS g (kind, name, tokens, per_us, interval_ns, burst, concurrency, weight, max_waiting,
                                 when_full, origin, limited_by, limited_at)
 VALUES ($1::smallint, $2::text, $3::integer, $4::bigint, $5::bigint, $6::integer, $7::integer, $8::integer, $9::bigint,
@@ -121,11 +122,11 @@ SET tokens = excluded.tokens, per_us = excluded.per_us, interval_ns = excluded.i
 RETURNING gate
 
 -- name: gates_paced
--- Gates that hold a pace which answers have taught.
+-- Scopes with an adaptive rate limit.
 SELECT kind, name, tokens, per_us, limited_at FROM {schema}.gate WHERE origin = 'answers'
 
 -- name: gate_block
--- Nobody calls there before that. $1 kind $2 name $3 now $4 until $5 why
+-- Block a scope until a given time, keeping any longer block. $1 kind $2 name $3 now $4 until $5 why
 INSERT INTO {schema}.gate AS g (kind, name, blocked_at, blocked_until, blocked_why)
 VALUES ($1::smallint, $2::text, $3::bigint, $4::bigint, $5::text)
 ON CONFLICT (kind, name) DO UPDATE
@@ -139,12 +140,13 @@ UPDATE {schema}.gate SET blocked_until = 0, blocked_at = NULL, blocked_why = NUL
 WHERE kind = $1::smallint AND name = $2::text AND blocked_until > $3::bigint
 
 -- name: gates_set_back (sqlite)
--- After a repair of the clock: no bucket is full later than now, and no block or breaker lasts longer. ?1 now
+-- After a clock repair, refill token buckets and end block and circuit breaker waits. ?1 now
 UPDATE gate SET tat_ns = min(tat_ns, ?1 * 1000), blocked_until = min(blocked_until, ?1), breaker_until = min(breaker_until, ?1)
 
 -- name: cleanup_due (postgres)
--- Whether a pause is over and not done with, a gate's row has nothing in force any more, or the oldest line of their
--- history is too old, or ended sessions left counts behind. $1 now $2 before
+-- Whether cleanup has work: an ended pause to process, an unused gate row, expired history, or many per-session
+-- rejection counters.
+-- $1 now $2 history cutoff
 SELECT EXISTS (SELECT 1 FROM {schema}.pause WHERE swept_at IS NULL AND coalesce(ended_at, until_at) <= $1::bigint)
   OR EXISTS (SELECT 1 FROM {schema}.gate
              WHERE origin IS NULL AND blocked_until <= $1::bigint AND pause IS NULL AND breaker = 0)
@@ -158,7 +160,7 @@ SELECT EXISTS (SELECT 1 FROM pause WHERE swept_at IS NULL AND coalesce(ended_at,
   OR coalesce((SELECT at < ?2 FROM gate_event ORDER BY gate_event LIMIT 1), false)
 
 -- name: rejections_fold (postgres)
--- Each session counts in rows of its own, so that none waits for another. Those of ended ones become one.
+-- Merge the rejection counters of closed sessions. Each session has its own rows to avoid lock contention.
 WITH gone AS (
   DELETE FROM {schema}.rejection r
   WHERE r.session <> 0 AND NOT EXISTS (SELECT 1 FROM pg_stat_activity a WHERE a.pid = r.session)
@@ -169,11 +171,11 @@ SELECT g.code, 0, sum(g.count) FROM gone g GROUP BY g.code ORDER BY g.code
 ON CONFLICT (code, session) DO UPDATE SET count = r.count + excluded.count
 
 -- name: rejections_fold (sqlite)
--- There is one row already.
+-- No-op: SQLite keeps a single row per error code.
 DELETE FROM rejection WHERE 0
 
 -- name: gate_tidy (postgres)
--- Gates with nothing in force. One that is locked is about to have something, or the next call drops it. $1 now
+-- Delete gate rows without restrictions. A locked row is either about to get one or is deleted next time. $1 now
 DELETE FROM {schema}.gate
 WHERE gate = ANY (ARRAY(
   SELECT g.gate FROM {schema}.gate g
@@ -182,13 +184,13 @@ WHERE gate = ANY (ARRAY(
 RETURNING gate
 
 -- name: gate_tidy (sqlite)
--- Gates with nothing in force. ?1 now
+-- Delete gate rows without restrictions. ?1 now
 DELETE FROM gate
 WHERE origin IS NULL AND blocked_until <= ?1 AND pause IS NULL AND breaker = 0
 RETURNING gate
 
 -- name: gate_events
--- What happened to a gate, newest first. $1 kind $2 name $3 limit
+-- A scope's history, newest first. $1 kind $2 name $3 limit
 SELECT at, until_at, what, why FROM {schema}.gate_event WHERE kind = $1::smallint AND name = $2::text
 ORDER BY gate_event DESC LIMIT $3::bigint
 
@@ -198,7 +200,7 @@ INSERT INTO {schema}.gate_event (at, until_at, kind, name, what, why)
 VALUES ($1::bigint, $2::bigint, $3::smallint, $4::text, $5::text, $6::text)
 
 -- name: gate_events_prune (postgres)
--- The oldest lines of gates' history, as far as they are too old. $1 before $2 limit
+-- Delete a batch of expired scope history. $1 before $2 limit
 DELETE FROM {schema}.gate_event
 WHERE gate_event = ANY (ARRAY(SELECT gate_event FROM {schema}.gate_event ORDER BY gate_event LIMIT $2::bigint))
   AND at < $1::bigint

@@ -1,7 +1,7 @@
--- What metrics are made of: counters that workers add to, and looks at live work.
+-- Sources of metrics: counters updated by workers, and gauges of unfinished work.
 
 -- name: work_counter_add (postgres)
--- $1 JSON [[counter, handler, destination, detail, how many], ...] $2 shard $3 now
+-- $1 JSON [[counter, handler, destination, detail, increment], ...] $2 shard $3 now
 INSERT INTO {schema}.work_counter AS c (counter, handler, destination, detail, shard, total, counted_at)
 SELECT e.row ->> 0, e.row ->> 1, e.row ->> 2, e.row ->> 3, $2::smallint, (e.row ->> 4)::bigint, $3::bigint
 FROM json_array_elements($1::text::json) AS e (row)
@@ -15,11 +15,11 @@ ON CONFLICT (counter, handler, destination, detail, shard)
 DO UPDATE SET total = total + excluded.total, counted_at = excluded.counted_at
 
 -- name: work_counter_places
--- The handlers and destinations that are counted by themselves.
+-- The (handler, destination) pairs that have their own counters.
 SELECT DISTINCT handler, destination FROM {schema}.work_counter WHERE counter = 'receiver_duplicates'
 
 -- name: work_counter_idle
--- Those that had no attempt since. $1 since
+-- The (handler, destination) pairs without a recent attempt. $1 since
 SELECT handler, destination FROM {schema}.work_counter WHERE counter = 'attempts'
 GROUP BY handler, destination HAVING max(counted_at) < $1::bigint
 
@@ -36,24 +36,23 @@ GROUP BY c.counter, c.handler, c.destination, d.tenant, d.name, c.detail
 ORDER BY c.counter COLLATE "C", c.handler COLLATE "C", c.destination COLLATE "C", c.detail COLLATE "C"
 
 -- name: metrics_created (postgres)
--- How many deliveries were accepted, as the server counts rows: also those of transactions that were rolled back, and
--- anew after a crash of the server.
+-- Total deliveries enqueued, from server statistics. Includes rolled-back inserts and resets after a server crash.
 SELECT pg_stat_get_tuples_inserted('{schema}.delivery'::regclass)::bigint
 
 -- name: metrics_created (sqlite)
--- How many deliveries were accepted: they are numbered without gaps.
+-- Total deliveries enqueued. Seqs have no gaps.
 SELECT coalesce(max(seq), 0) FROM identity
 
 -- name: metrics_deaths (postgres)
--- How many deliveries died, counted in the same way.
+-- Total dead letters created, from server statistics like metrics_created.
 SELECT pg_stat_get_tuples_inserted('{schema}.dead_letter'::regclass)::bigint
 
 -- name: metrics_deaths (sqlite)
--- How many deliveries died. Not by the numbers of dead letters: once retention has taken the last ones, they come again.
+-- Total dead letters created. This needs a counter because SQLite reuses the highest row numbers after a purge.
 SELECT coalesce(sum(total), 0) FROM work_counter WHERE counter = 'deaths'
 
 -- name: metrics_live (postgres)
--- Waiting and leased deliveries: counted up to a cap, and beyond it as the server estimates its index. $1 cap
+-- Count waiting and leased deliveries. Above the cap, use the server's estimate of the index size. $1 cap
 SELECT CASE WHEN counted < $1::bigint THEN counted
             ELSE greatest(counted, (SELECT reltuples::bigint FROM pg_class
                                     WHERE oid = '{schema}.delivery_state_ends'::regclass)) END
@@ -70,7 +69,7 @@ SELECT count(*) FROM (
 )
 
 -- name: metrics_held (postgres)
--- Waiting deliveries that somebody has to release, up to a cap. $1 cap
+-- Count held deliveries, up to a cap. $1 cap
 SELECT count(*) FROM (
   SELECT 1 FROM {schema}.delivery_state WHERE hold <> 0 ORDER BY flow LIMIT $1::bigint
 ) AS held
@@ -79,9 +78,8 @@ SELECT count(*) FROM (
 SELECT count(*) FROM (SELECT 1 FROM delivery_state INDEXED BY delivery_state_held WHERE hold <> 0 LIMIT ?1)
 
 -- name: metrics_letters (postgres)
--- Open dead letters, beyond a cap as the server estimates them, and when the oldest died: each tenant's first, from one
--- to the next by the index.
--- $1 cap $2 most tenants
+-- Count open dead letters (estimated above the cap), and find the oldest by a loose index scan over tenants.
+-- $1 cap $2 tenant limit
 WITH RECURSIVE t (tenant, dead_letter, n) AS (
   (SELECT tenant, dead_letter, 1::bigint FROM {schema}.dead_letter WHERE state = 'open'
    ORDER BY tenant, dead_letter LIMIT 1)
@@ -113,8 +111,7 @@ SELECT (SELECT count(*) FROM (SELECT 1 FROM dead_letter INDEXED BY dead_letter_o
                       WHERE d.state = 'open' AND d.tenant = t.tenant)) FROM t))
 
 -- name: metrics_releases
--- The newest redrives that are on their way, or halted and may go on: how far they are, and nanoseconds for each item.
--- $1 now $2 how many
+-- Progress and nanoseconds per item of the newest replays that are running or can be resumed. $1 now $2 limit
 SELECT state, selected, released, skipped, delivered, failed, pace_ns
 FROM (SELECT state, selected, released, skipped, delivered, failed, pace_ns, expires_at, second_person
       FROM {schema}.redrive
@@ -123,7 +120,7 @@ WHERE state = 'releasing' OR released > delivered + failed
    OR (state = 'halted' AND (expires_at > $1::bigint OR second_person = 0))
 
 -- name: metrics_weights
--- Tenants that get more turns than one. $1 the kind of a tenant's gate $2 how many
+-- Tenants with a non-default weight. $1 GateKind.TENANT $2 limit
 SELECT name, weight FROM {schema}.gate WHERE kind = $1::smallint AND weight <> 1 ORDER BY name LIMIT $2::bigint
 
 -- name: stuck_clear

@@ -1,7 +1,7 @@
--- Making and migrating a ledger.
+-- Creating and migrating a ledger.
 
 -- name: migration_state (postgres)
--- Whether the schema is there, what this user may do, whether anything is in it, and whether that is a ledger.
+-- Whether the schema exists, this user's privileges, whether it contains objects, and whether it is a ledger.
 -- $1 the schema
 SELECT n.oid IS NOT NULL,
        has_database_privilege(current_database(), 'CREATE'),
@@ -17,21 +17,21 @@ SELECT n.oid IS NOT NULL,
 FROM (SELECT $1::text AS name) wanted LEFT JOIN pg_namespace n ON n.nspname = wanted.name
 
 -- name: migration_server (postgres)
--- What a migration must know of the server and of its own session.
+-- Server and session properties checked before migrating.
 SELECT current_setting('server_version_num')::int, current_setting('server_version'), pg_backend_pid(),
        current_setting('server_encoding'), pg_is_in_recovery(), current_database()::text, current_user::text
 
 -- name: migration_settings (postgres)
--- For a transaction that changes the schema. $1 how long it may queue for one lock, as 3000ms
+-- Settings for a migration transaction. $1 lock timeout, such as 3000ms
 SELECT set_config('lock_timeout', $1, true), set_config('statement_timeout', '0', true),
        set_config('search_path', 'pg_catalog', true), set_config('client_min_messages', 'warning', true)
 
 -- name: migration_lock (postgres)
--- One migration of a ledger at a time. $1 the schema
+-- Serialize migrations of one ledger. $1 the schema
 SELECT pg_advisory_xact_lock(hashtextextended('redrive.migrate.' || $1::text, 0))
 
 -- name: migration_blockers (postgres)
--- The sessions that a session waits for; one without a PID is a prepared transaction. $1 its PID
+-- The sessions that block a session. A null PID is a prepared transaction. $1 PID of the blocked session
 SELECT nullif(b.pid, 0), a.usename::text, a.application_name, a.state,
        extract(epoch FROM clock_timestamp() - a.xact_start)::bigint
 FROM unnest(pg_blocking_pids($1)) AS b (pid) LEFT JOIN pg_stat_activity a ON a.pid = b.pid
@@ -64,15 +64,15 @@ SELECT version, name, digest FROM {schema}.schema_migration
 SELECT coalesce(max(version), 0) FROM {schema}.schema_migration
 
 -- name: migration_breaking
--- The first step after $1 that releases which do not know it must keep away from.
+-- The first applied breaking migration after version $1.
 SELECT min(version) FROM {schema}.schema_migration WHERE version > $1 AND breaking
 
 -- name: migration_workers
--- Workers that have not stopped and were seen lately. $1 since
+-- Workers with a recent heartbeat that have not stopped. $1 since
 SELECT host, pid, version FROM {schema}.worker WHERE stopped_at IS NULL AND seen_at >= $1 ORDER BY host, pid
 
 -- name: migration_insert (postgres)
--- $5 when; NULL is now
+-- $5 applied_at, or null for now
 INSERT INTO {schema}.schema_migration (version, name, digest, breaking, applied_at)
 VALUES ($1, $2, $3, $4, coalesce($5, (SELECT {schema}.clock_us())))
 
@@ -83,14 +83,14 @@ INSERT INTO schema_migration (version, name, digest, breaking, applied_at) VALUE
 SELECT DISTINCT proname::text FROM pg_proc WHERE pronamespace = '{schema}'::regnamespace
 
 -- name: migration_functions (postgres)
--- Whose functions are installed: row 0. $1 the release; $2 the digest; $3 when; NULL is now
+-- Record the installed functions in row 0. $1 release $2 digest $3 applied_at, or null for now
 INSERT INTO {schema}.schema_migration (version, name, digest, breaking, applied_at)
 VALUES (0, $1, $2, false, coalesce($3, (SELECT {schema}.clock_us())))
 ON CONFLICT (version) DO UPDATE
 SET name = excluded.name, digest = excluded.digest, applied_at = excluded.applied_at
 
 -- name: ledger_insert (postgres)
--- $2 when; NULL is now
+-- $1 environment $2 created_at, or null for now
 INSERT INTO {schema}.ledger (environment, created_at) VALUES ($1, coalesce($2, (SELECT {schema}.clock_us())))
 
 -- name: ledger_insert (sqlite)
@@ -107,7 +107,7 @@ SELECT type, name FROM sqlite_schema WHERE name NOT LIKE 'sqlite\_%' ESCAPE '\'
 SELECT quick_check FROM pragma_quick_check(?1)
 
 -- name: migration_columns (sqlite)
--- Of a table called schema_migration: an application may have one of its own.
+-- The columns of schema_migration, to distinguish it from an application's table of the same name.
 SELECT name FROM pragma_table_info('schema_migration')
 
 -- name: schema_drop (sqlite)

@@ -1,4 +1,4 @@
--- Pauses, and the ages that are given back after them.
+-- Pauses, and the deadline extensions that compensate for paused time.
 
 -- name: pause_insert
 -- $1 kind $2 name $3 stops age $4 now $5 until $6 actor $7 reason
@@ -7,30 +7,30 @@ VALUES ($1::smallint, $2::text, $3::smallint, $4::bigint, $5::bigint, $6::text, 
 RETURNING pause
 
 -- name: pause_gate
--- Nothing starts there from now on. $1 kind $2 name $3 pause $4 until
+-- Mark a scope as paused. $1 kind $2 name $3 pause $4 until
 INSERT INTO {schema}.gate (kind, name, pause, paused_until)
 VALUES ($1::smallint, $2::text, $3::bigint, $4::bigint)
 ON CONFLICT (kind, name) DO UPDATE SET pause = excluded.pause, paused_until = excluded.paused_until
 
 -- name: pause_gate_open
--- The end of that pause, unless another has taken its place. $1 kind $2 name $3 pause
+-- Clear a scope's pause, unless another pause has replaced it. $1 kind $2 name $3 pause
 UPDATE {schema}.gate SET pause = NULL, paused_until = 0
 WHERE kind = $1::smallint AND name = $2::text AND pause = $3::bigint
 
 -- name: pause_at
--- The pause at a gate, as pauses.view. $1 kind $2 name
+-- A scope's current pause, as pauses.view. $1 kind $2 name
 SELECT p.pause, p.kind, p.name, p.stops_age, p.paused_at, p.until_at,
        p.actor, p.reason, p.ended_at, p.ended_by, p.ended_why, p.swept_seq
 FROM {schema}.gate g CROSS JOIN {schema}.pause p
 WHERE g.kind = $1::smallint AND g.name = $2::text AND p.pause = g.pause
 
 -- name: pause_of
--- Pauses that a gate has had, newest first, as pauses.view. $1 kind $2 name $3 limit
+-- A scope's pause history, newest first, as pauses.view. $1 kind $2 name $3 limit
 SELECT pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, swept_seq
 FROM {schema}.pause WHERE kind = $1::smallint AND name = $2::text ORDER BY pause DESC LIMIT $3::bigint
 
 -- name: pause_list
--- Pauses in force, and those whose ages are still to be given back, as pauses.view. $1 limit
+-- Pauses that are active or still have deadlines to extend, as pauses.view. $1 limit
 SELECT pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, swept_seq
 FROM {schema}.pause WHERE swept_at IS NULL ORDER BY pause LIMIT $1::bigint
 
@@ -40,32 +40,32 @@ SELECT destination_id, credential FROM {schema}.destination WHERE credential IS 
 ORDER BY destination_id LIMIT $1::bigint
 
 -- name: pause_next
--- The first pause that is over and not done with, and that nobody else is at, as pauses.view. $1 now
+-- Lock the first unlocked pause that is over but not fully processed, as pauses.view. $1 now
 SELECT pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, swept_seq
 FROM {schema}.pause WHERE swept_at IS NULL AND coalesce(ended_at, until_at) <= $1::bigint
 ORDER BY pause LIMIT 1
 FOR UPDATE SKIP LOCKED
 
 -- name: pause_lock
--- One pause that is over and not done with, as pauses.view. $1 pause
+-- Lock an ended pause that still has deadlines to extend, as pauses.view. $1 pause
 SELECT pause, kind, name, stops_age, paused_at, until_at, actor, reason, ended_at, ended_by, ended_why, swept_seq
 FROM {schema}.pause WHERE pause = $1::bigint AND swept_at IS NULL AND ended_at IS NOT NULL
 FOR UPDATE
 
 -- name: pause_end
--- Where ages ran on, that is all; else they are given back first. $1 pause $2 ended at $3 by $4 why $5 now
+-- End a pause. If it stopped aging, swept_at stays null until all deadlines are extended.
+-- $1 pause $2 ended_at $3 actor $4 reason $5 now
 UPDATE {schema}.pause
 SET ended_at = $2::bigint, ended_by = $3::text, ended_why = $4::text,
     swept_at = CASE WHEN stops_age = 0 THEN $5::bigint END
 WHERE pause = $1::bigint AND ended_at IS NULL
 
 -- name: pause_swept
--- $1 pause $2 given back up to this seq $3 when all of them were
+-- Store the progress of extending deadlines. $1 pause $2 last seq processed $3 completion time, or null
 UPDATE {schema}.pause SET swept_seq = $2::bigint, swept_at = $3::bigint WHERE pause = $1::bigint
 
 -- name: age_seqs_all (postgres)
--- The next so many deliveries: how many there are, the last of them, and which are live (JSON array).
--- $1 after $2 how many
+-- The next batch of deliveries: count, last seq, and the unfinished seqs as a JSON array. $1 after seq $2 limit
 SELECT count(*), max(seq), coalesce(json_agg(seq ORDER BY seq) FILTER (WHERE live), '[]')::text
 FROM (
   SELECT seq, disposition + 0 <= 1 AS live FROM {schema}.delivery_state
@@ -77,8 +77,7 @@ SELECT count(*), max(seq), json_group_array(seq) FILTER (WHERE live)
 FROM (SELECT seq, disposition <= 1 AS live FROM delivery_state WHERE seq > ?1 ORDER BY seq LIMIT ?2)
 
 -- name: age_seqs_destination (postgres)
--- The next so many deliveries of a destination: how many there are, the last of them, and which are live (JSON array).
--- $1 after $2 how many $3 destination
+-- Like age_seqs_all, for one destination. $1 after seq $2 limit $3 destination
 SELECT count(*), max(seq), coalesce(json_agg(seq ORDER BY seq) FILTER (WHERE live), '[]')::text
 FROM (
   SELECT d.seq, (SELECT s.disposition + 0 <= 1 FROM {schema}.delivery_state s WHERE s.seq = d.seq) AS live
@@ -98,8 +97,7 @@ FROM (
 )
 
 -- name: age_seqs_tenant (postgres)
--- The next so many deliveries of a tenant: how many there are, the last of them, and which are live (JSON array).
--- $1 after $2 how many $3 tenant
+-- Like age_seqs_all, for one tenant. $1 after seq $2 limit $3 tenant
 SELECT count(*), max(seq), coalesce(json_agg(seq ORDER BY seq) FILTER (WHERE live), '[]')::text
 FROM (
   SELECT d.seq, (SELECT s.disposition + 0 <= 1 FROM {schema}.delivery_state s WHERE s.seq = d.seq) AS live
@@ -119,7 +117,7 @@ FROM (
 )
 
 -- name: age_rows (postgres)
--- What an age is reckoned from, as pauses.Aging; locked in the order given, but for what somebody else is at.
+-- The inputs for extending deadlines, as pauses.Aging. Locks in the given order and skips locked rows.
 -- $1 JSON array of seqs
 SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at, d.handler, d.destination, d.tenant,
        (SELECT x.credential FROM {schema}.destination x
@@ -140,7 +138,7 @@ CROSS JOIN LATERAL (
 ) AS d
 
 -- name: age_rows (sqlite)
--- What an age is reckoned from, as pauses.Aging. ?1 JSON array of seqs
+-- The inputs for extending deadlines, as pauses.Aging. ?1 JSON array of seqs
 SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at, d.handler, d.destination, d.tenant,
        (SELECT x.credential FROM destination x WHERE x.destination_id = d.destination AND d.handler = 'webhook'),
        CASE WHEN s.generation = 0 THEN max(d.first_due_at, d.first_queued_at)
@@ -150,7 +148,7 @@ SELECT s.seq, s.disposition, s.generation, s.fence, s.started_at, s.deadline_at,
 FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = j.value CROSS JOIN delivery d ON d.seq = s.seq
 
 -- name: age_extend (postgres)
--- Give ages back to what waits. $1 JSON array of [seq, microseconds, generation, fence]
+-- Extend the deadlines of waiting deliveries. $1 JSON array of [seq, microseconds, generation, fence]
 UPDATE {schema}.delivery_state s SET deadline_at = s.deadline_at + j.amount
 FROM (SELECT (e.row ->> 0)::bigint AS seq, (e.row ->> 1)::bigint AS amount
       FROM json_array_elements($1::text::json) AS e (row) OFFSET 0) AS j
@@ -164,7 +162,7 @@ WHERE delivery_state.seq = j.seq AND disposition + 0 = 0
 RETURNING delivery_state.seq
 
 -- name: age_note (postgres)
--- The entries that say so. $1 the same JSON $2 now
+-- Record deadline extensions in the history. $1 the JSON passed to age_extend $2 now
 INSERT INTO {schema}.transition (seq, at, kind, generation, fence, amount)
 SELECT (e.row ->> 0)::bigint, $2::bigint, 'age_extended', (e.row ->> 2)::integer, (e.row ->> 3)::bigint,
        (e.row ->> 1)::bigint

@@ -1,7 +1,7 @@
--- What a claim takes under gates: tokens, places and probes. PostgreSQL's claims do it in their function.
+-- Rate limit tokens, concurrency permits and circuit breaker trials. PostgreSQL acquires these in its claim function.
 
 -- name: gates_over (sqlite)
--- The gates that stand over deliveries. A probe that takes longer than its first lease goes on as long as its lease does.
+-- The gate rows that apply to these deliveries. A circuit breaker trial lasts as long as its lease is extended.
 -- ?1 seqs (JSON array)
 SELECT json_group_array(json_array(o, gate, kind, weight, interval_ns, burst, tat_ns, concurrency, blocked_until,
                                    paused_until, breaker, max(breaker_until, coalesce(
@@ -20,43 +20,44 @@ FROM (
 )
 
 -- name: gate_spend (sqlite)
--- Charge a bucket. ?1 gate ?2 tat_ns
+-- Consume rate limit tokens. ?1 gate ?2 tat_ns
 UPDATE gate SET tat_ns = ?2 WHERE gate = ?1
 
 -- name: gate_probe (sqlite)
--- One delivery tries a destination whose breaker was open. ?1 gate ?2 seq ?3 until ?4 now
+-- Make a circuit breaker half-open and record its trial delivery. ?1 gate ?2 seq ?3 until ?4 now
 UPDATE gate SET breaker_since = CASE WHEN breaker = 2 THEN breaker_since ELSE ?4 END, breaker = 2, breaker_until = ?3,
                 probe_seq = ?2, probe_fence = (SELECT fence FROM delivery_state WHERE seq = ?2)
 WHERE gate = ?1
 RETURNING kind, name
 
 -- name: permits_held (sqlite)
--- How many places are held under each gate. ?1 gates (JSON array)
+-- Count the permits held in each scope. ?1 gates (JSON array)
 SELECT gate, count(*) FROM permit
 WHERE gate IN (SELECT value FROM json_each(?1)) AND given_away = 0 GROUP BY gate
 
 -- name: permits_take (sqlite)
--- Places for leases just taken. ?1 [[gate, seq], ...] (JSON)
+-- Acquire permits for new leases. ?1 [[gate, seq], ...] (JSON)
 INSERT OR REPLACE INTO permit (gate, seq, fence, given_away)
 SELECT json_extract(c.value, '$[0]'), s.seq, s.fence, 0
 FROM json_each(?1) c CROSS JOIN delivery_state s ON s.seq = json_extract(c.value, '$[1]')
 
 -- name: permits_give_away (sqlite)
--- Places whose lease has run out are somebody else's; such a lease cannot be extended any more. ?1 gates (JSON array) ?2 now
+-- Revoke the permits of expired leases for reuse. These leases can no longer be extended. ?1 gates (JSON array) ?2 now
 UPDATE permit SET given_away = 1
 WHERE gate IN (SELECT value FROM json_each(?1)) AND given_away = 0
   AND EXISTS (SELECT 1 FROM delivery_state s
               WHERE s.seq = permit.seq AND s.fence = permit.fence AND s.disposition = 1 AND s.leased_until <= ?2)
 
 -- name: permits_prune (sqlite)
--- Places whose lease has ended. ?1 gates (JSON array)
+-- Delete the permits of leases that have ended. ?1 gates (JSON array)
 DELETE FROM permit
 WHERE gate IN (SELECT value FROM json_each(?1))
   AND NOT EXISTS (SELECT 1 FROM delivery_state s WHERE s.seq = permit.seq AND s.fence = permit.fence AND s.disposition = 1)
 
 -- name: permits_of_leases (postgres)
--- Places for the leases that are open already, when a limit begins. One that has run out counts until a claim gives its
--- place away: only then is it sure that nobody extends it. $1 gate $2 kind $3 name
+-- Create permits for existing leases when a concurrency limit is added. An expired lease counts until a claim revokes
+-- its permit, because it can still be extended until then.
+-- $1 gate $2 kind $3 name
 INSERT INTO {schema}.permit (gate, seq, fence)
 SELECT $1::bigint, s.seq, s.fence
 FROM {schema}.delivery_state s

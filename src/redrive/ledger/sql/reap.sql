@@ -1,12 +1,12 @@
--- Leases and ages that have run out, and work that may have killed its worker.
+-- Expired leases, expired deliveries, and deliveries that may have crashed their worker.
 
 -- name: reap_due (sqlite)
--- Whether any lease or age has run out. ?1 now
+-- Whether any lease or waiting delivery has expired. ?1 now
 SELECT EXISTS (SELECT 1 FROM delivery_state WHERE disposition = 1 AND leased_until <= ?1)
     OR EXISTS (SELECT 1 FROM delivery_state WHERE disposition <= 1 AND deadline_at <= ?1 AND disposition = 0)
 
 -- name: reap_leases (postgres)
--- Leases that had expired by a time. $1 that time $2 limit $3 rows to pass over
+-- Expired leases. $1 expired by $2 limit $3 offset
 SELECT s.seq, s.fence, s.generation, s.attempt, s.started_at, s.deferrals, s.leased_by
 FROM {schema}.delivery_state s
 WHERE s.disposition <= 1 AND (CASE WHEN s.disposition = 1 THEN s.leased_until ELSE s.deadline_at END) <= $1::bigint
@@ -23,7 +23,7 @@ ORDER BY leased_until
 LIMIT ?2 OFFSET ?3
 
 -- name: reap_ages (postgres)
--- Waiting work past its age budget. $1 now $2 limit $3 rows to pass over
+-- Waiting deliveries past their maximum age. $1 now $2 limit $3 offset
 SELECT s.seq, d.envelope_version
 FROM {schema}.delivery_state s
 CROSS JOIN LATERAL (SELECT d.envelope_version FROM {schema}.delivery d WHERE d.seq = s.seq OFFSET 0) AS d
@@ -41,10 +41,10 @@ ORDER BY s.deadline_at
 LIMIT ?2 OFFSET ?3
 
 -- name: solo_losses
--- How many attempts of a generation were lost with their worker. $1 seq $2 generation
+-- Count a generation's attempts that ended with a lost worker. $1 seq $2 generation
 SELECT count(*) FROM {schema}.attempt
 WHERE seq = $1::bigint AND generation = $2::integer AND category = 'worker_lost'
 
 -- name: solo_mark
--- It is attempted alone next. $1 seq
+-- Mark a delivery to run in an isolated process on its next attempt. $1 seq
 UPDATE {schema}.delivery_state SET stage = 2 WHERE seq = $1::bigint AND disposition + 0 = 0

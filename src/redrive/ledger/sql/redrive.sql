@@ -1,4 +1,4 @@
--- Redrives: what was planned, approved and released, and what became of it.
+-- Dead-letter replays: planning, approval, release and results.
 
 -- name: redrive_insert
 -- $1 redrive_id $2 now $3 expires_at $4 author $5 reason $6 selection $7 attempts $8 canary $9 halt_percent $10 rate
@@ -10,7 +10,7 @@ VALUES ($1::text, 'freezing', $2::bigint, $3::bigint, $4::text, $5::text, $6::te
 RETURNING redrive
 
 -- name: redrive_items_insert (postgres)
--- $1 redrive $2 JSON array of [dead letter, seq, whether it is in doubt]
+-- $1 redrive $2 JSON array of [dead letter, seq, ambiguous]
 INSERT INTO {schema}.redrive_item (redrive, dead_letter, seq, ambiguous)
 SELECT $1::bigint, (e ->> 0)::bigint, (e ->> 1)::bigint, (e ->> 2)::integer FROM json_array_elements($2::text::json) e
 
@@ -19,13 +19,13 @@ INSERT INTO redrive_item (redrive, dead_letter, seq, ambiguous)
 SELECT ?1, json_extract(value, '$[0]'), json_extract(value, '$[1]'), json_extract(value, '$[2]') FROM json_each(?2)
 
 -- name: redrive_planned
--- All of its items are there. $1 redrive $2 digest $3 selected $4 shown
+-- Mark a plan as complete once all its items are inserted. $1 redrive $2 digest $3 selected $4 shown
 UPDATE {schema}.redrive SET state = 'planned', digest = $2::text, selected = $3::bigint, shown = $4::text
 WHERE redrive = $1::bigint AND state = 'freezing'
 
 -- name: redrive_list
--- Newest first; none that was never planned to its end, and has no digest. $1 its ID, or null for all $2 below this number
--- $3 limit
+-- Replays, newest first, excluding incomplete plans (no digest).
+-- $1 redrive_id, or null for all $2 below this number $3 limit
 SELECT redrive, redrive_id, state, created_at, expires_at, author, reason, selection, shown, digest, selected, attempts,
        canary, halt_percent, rate, interval_ns, second_person, approver, approved_at, approved_why, started_at, pace,
        pace_ns, full_ns, reached, released, skipped, delivered, failed, said_at, said_by, said_why, ended_at,
@@ -35,7 +35,7 @@ WHERE ($1::text IS NULL OR redrive_id = $1::text) AND redrive < $2::bigint AND d
 ORDER BY redrive DESC LIMIT $3::bigint
 
 -- name: redrive_lock
--- One, locked until the transaction ends. $1 its ID
+-- One replay, locked until the transaction ends. $1 redrive_id
 SELECT redrive, redrive_id, state, created_at, expires_at, author, reason, selection, shown, digest, selected, attempts,
        canary, halt_percent, rate, interval_ns, second_person, approver, approved_at, approved_why, started_at, pace,
        pace_ns, full_ns, reached, released, skipped, delivered, failed, said_at, said_by, said_why, ended_at,
@@ -45,47 +45,49 @@ WHERE redrive_id = $1::text AND digest <> ''
 FOR UPDATE
 
 -- name: redrive_live
--- Those that release something now, or of which something is under way.
+-- Replays that are releasing or have items in flight.
 SELECT redrive_id, state FROM {schema}.redrive
 WHERE state = 'releasing' OR released > delivered + failed
 ORDER BY redrive
 
 -- name: redrive_abandon
--- What was never planned to its end, since its process died. $1 begun before
+-- End plans left incomplete by a process that died. $1 created before
 UPDATE {schema}.redrive SET state = 'ended', ended_at = created_at WHERE state = 'freezing' AND created_at < $1::bigint
 
 -- name: redrive_approve
--- $1 redrive $2 approver $3 now $4 why $5 the digest that was looked at
+-- $1 redrive $2 approver $3 now $4 reason $5 digest that the approver reviewed
 UPDATE {schema}.redrive
 SET approver = $2::text, approved_at = $3::bigint, approved_why = $4::text, approved_digest = $5::text
 WHERE redrive = $1::bigint
 
 -- name: redrive_decide
--- $1 redrive $2 state $3 now $4 who $5 why
+-- $1 redrive $2 state $3 now $4 actor $5 reason
 UPDATE {schema}.redrive SET state = $2::text, said_at = $3::bigint, said_by = $4::text, said_why = $5::text
 WHERE redrive = $1::bigint
 
 -- name: redrive_start
--- $1 redrive $2 now $3 by whom
+-- $1 redrive $2 now $3 actor
 UPDATE {schema}.redrive SET state = 'releasing', started_at = $2::bigint, started_by = $3::text
 WHERE redrive = $1::bigint
 
 -- name: redrive_resumed
--- From now on it is judged by what goes out from now on. $1 redrive
+-- Store the counts at resume, so that only items released afterwards can halt the replay again. $1 redrive
 UPDATE {schema}.redrive SET from_released = released, from_delivered = delivered, from_failed = failed
 WHERE redrive = $1::bigint
 
 -- name: redrive_unstarted
--- How many were let out and wait for their first attempt; and how many somebody holds (2) that went out since a time: these
--- keep no other back. $1 redrive $2 since
+-- Count released items awaiting their first attempt. Separately count recently released items held by an operator (hold
+-- 2), which must not stall the replay.
+-- $1 redrive $2 released since
 SELECT count(CASE WHEN s.attempt = 0 AND s.hold <> 2 THEN 1 END),
        count(CASE WHEN s.hold = 2 AND i.at >= $2::bigint THEN 1 END)
 FROM {schema}.redrive_item i JOIN {schema}.delivery_state s ON s.seq = i.seq
 WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.disposition = 0
 
 -- name: redrive_unbegun_lock (postgres)
--- Lock what was let out and has been attempted at most for the first time, in the order of deliveries, but for what somebody
--- else holds: a handler that has closed its delivery in a transaction of its own may hold it for minutes. $1 redrive
+-- Lock, in seq order, the released deliveries that are awaiting or running their first attempt. Locked rows are
+-- skipped, because a handler that records its outcome in its own transaction may hold the lock for minutes.
+-- $1 redrive
 SELECT s.seq
 FROM (SELECT i.seq FROM {schema}.redrive_item i WHERE i.redrive = $1::bigint AND i.state = 'under_way'
       ORDER BY i.seq OFFSET 0) i
@@ -96,12 +98,11 @@ CROSS JOIN LATERAL (
 ) s
 
 -- name: redrive_unbegun_lock (sqlite)
--- The transaction has the ledger's one writer to itself already: it holds all of them.
+-- The transaction already holds SQLite's write lock, so every in-flight item counts as locked.
 SELECT seq FROM redrive_item WHERE redrive = ?1 AND state = 'under_way'
 
 -- name: redrive_unbegun
--- What was let out and was never attempted, or is for the first time now: dead letter, seq, generation, fence, hold, whether
--- it is attempted now. $1 redrive
+-- Released deliveries without a completed attempt, as redrives.Unstarted. $1 redrive
 SELECT i.dead_letter, s.seq, s.generation, s.fence, s.hold, s.disposition
 FROM {schema}.redrive_item i CROSS JOIN {schema}.delivery_state s
 WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.seq = i.seq AND s.disposition + 0 <= 1
@@ -112,8 +113,8 @@ WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.seq = i.seq AND s.d
 ORDER BY i.dead_letter
 
 -- name: redrive_unattempted
--- The release that opened a generation of which nothing was attempted: its ID, state, who said so and why; and the dead
--- letter that it brought back. $1 seq $2 generation
+-- The replay that started a generation without attempts, and the replayed dead letter, as halt.Opened.
+-- $1 seq $2 generation
 SELECT r.redrive_id, r.state, r.said_by, r.said_why,
        (SELECT max(x.dead_letter) FROM {schema}.dead_letter x WHERE x.seq = $1::bigint)
 FROM {schema}.generation g JOIN {schema}.redrive r ON r.redrive = g.redrive_item
@@ -121,7 +122,7 @@ WHERE g.seq = $1::bigint AND g.generation = $2::integer
   AND NOT EXISTS (SELECT 1 FROM {schema}.attempt a WHERE a.seq = $1::bigint AND a.generation = $2::integer)
 
 -- name: redrive_withdraw (postgres)
--- Deliveries that wait are dead again, whatever held them. $1 seqs
+-- Return waiting deliveries to the dead state and clear their holds. $1 seqs
 UPDATE {schema}.delivery_state SET disposition = 4, hold = 0
 WHERE seq = ANY ($1::text::bigint[]) AND disposition + 0 = 0
 
@@ -130,8 +131,8 @@ UPDATE delivery_state SET disposition = 4, hold = 0
 WHERE seq IN (SELECT value FROM json_each(?1)) AND disposition + 0 = 0
 
 -- name: redrive_withdrawn
--- So many have yet to go again, and so many are skipped; it goes on at this dead letter if that is before where it was.
--- $1 redrive $2 to go $3 skipped $4 after this dead letter
+-- Update a replay's counts after a withdrawal, and move its cursor back if needed.
+-- $1 redrive $2 items to release again $3 items skipped $4 dead letter to continue after
 UPDATE {schema}.redrive
 SET released = released - $2::bigint - $3::bigint, skipped = skipped + $3::bigint,
     reached = CASE WHEN reached > $4::bigint THEN $4::bigint ELSE reached END
@@ -146,20 +147,20 @@ UPDATE {schema}.redrive SET pace = $2::text, pace_ns = $3::bigint WHERE redrive 
 UPDATE {schema}.redrive SET state = $2::text, ended_at = $3::bigint WHERE redrive = $1::bigint
 
 -- name: redrive_progress
--- $1 redrive $2 full_ns $3 reached $4 released $5 skipped $6 delivered $7 failed, each in all; and of what went out before it
--- was resumed last $8 released $9 delivered $10 failed
+-- $1 redrive $2 full_ns $3 reached. Totals: $4 released $5 skipped $6 delivered $7 failed. For items released before
+-- the last resume: $8 released $9 delivered $10 failed
 UPDATE {schema}.redrive
 SET full_ns = $2::bigint, reached = $3::bigint, released = $4::bigint, skipped = $5::bigint, delivered = $6::bigint,
     failed = $7::bigint, from_released = $8::bigint, from_delivered = $9::bigint, from_failed = $10::bigint
 WHERE redrive = $1::bigint
 
 -- name: releases_set_back (sqlite)
--- After a repair of the clock: the bucket of no rate is full later than now. ?1 now
+-- After a clock repair, refill the replays' token buckets. ?1 now
 UPDATE redrive SET full_ns = ?1 * 1000 WHERE full_ns > ?1 * 1000
 
 -- name: redrive_planned_items
--- What was planned, in order: dead letter, seq, whether it is in doubt, state, delivery ID, the generation that died (both
--- null where retention took the delivery). $1 redrive $2 after this dead letter $3 limit
+-- A plan's items in order, as redrives.PlannedItem. The delivery ID and generation are null after a purge.
+-- $1 redrive $2 after this dead letter $3 limit
 SELECT i.dead_letter, i.seq, i.ambiguous, i.state, (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = i.seq),
        (SELECT x.generation FROM {schema}.dead_letter x WHERE x.dead_letter = i.dead_letter AND x.seq = i.seq)
 FROM {schema}.redrive_item i
@@ -167,27 +168,28 @@ WHERE i.redrive = $1::bigint AND i.dead_letter > $2::bigint
 ORDER BY i.dead_letter LIMIT $3::bigint
 
 -- name: redrive_next
--- What goes out next: dead letter, seq, whether it is in doubt. $1 redrive $2 after this dead letter $3 limit
+-- The next items to release. $1 redrive $2 after this dead letter $3 limit
 SELECT dead_letter, seq, ambiguous FROM {schema}.redrive_item
 WHERE redrive = $1::bigint AND dead_letter > $2::bigint AND state = 'to_go'
 ORDER BY dead_letter LIMIT $3::bigint
 
 -- name: letters_lock (postgres)
--- Lock the deliveries of these dead letters, in their order. Another statement has to read them then: this one sees what
--- was there before it waited. $1 dead letters
+-- Lock the deliveries of these dead letters in seq order. Read them in a separate statement, because this one's
+-- snapshot predates the lock wait.
+-- $1 dead letters
 SELECT s.seq FROM {schema}.dead_letter x JOIN {schema}.delivery_state s ON s.seq = x.seq
 WHERE x.dead_letter = ANY ($1::text::bigint[])
 ORDER BY x.seq
 FOR UPDATE OF s
 
 -- name: letters_lock (sqlite)
--- The transaction has the ledger's one writer to itself already. ?1 nothing
+-- No-op: the transaction already holds SQLite's write lock. ?1 unused
 SELECT 1 WHERE ?1 IS NULL
 
 -- name: redrive_standing (postgres)
--- Where these dead letters and their deliveries stand, in the order of deliveries: dead letter, seq, its state, its
--- generation, disposition, generation, ambiguous, delivery ID, policy version, whether a success came late. An item's is the
--- one with its seq, too: SQLite deals a dead letter's number again once retention has taken the highest. $1 dead letters
+-- The state of these dead letters and their deliveries in seq order, as redrives.LetterStanding. Callers must also
+-- match plan items by seq, because SQLite reuses the highest dead letter numbers after a purge.
+-- $1 dead letters
 SELECT x.dead_letter, x.seq, x.state, x.generation, s.disposition, s.generation, s.ambiguous, d.delivery_id,
        x.policy_version,
        EXISTS (SELECT 1 FROM {schema}.transition t
@@ -222,8 +224,8 @@ INSERT INTO {schema}.generation (seq, generation, replay_id, parent, max_attempt
 VALUES ($1::bigint, $2::integer, $3::bytea, $4::integer, $5::integer, $6::bigint, $7::bigint, $8::bigint, $9::bigint)
 
 -- name: redrive_reopen (postgres)
--- Dead deliveries wait again, under a new budget and in the lane of what is brought back. $1 seqs $2 max_attempts
--- $3 deadline_at $4 now $5 ambiguous
+-- Requeue dead deliveries in the replay lane with a new retry budget.
+-- $1 seqs $2 max_attempts $3 deadline_at $4 now $5 ambiguous
 UPDATE {schema}.delivery_state
 SET disposition = 0, generation = generation + 1, attempt = 0, max_attempts = $2::integer, deadline_at = $3::bigint,
     available_at = greatest(available_at, $4::bigint), lane = 2, stage = 0, ambiguous = $5::smallint
@@ -245,9 +247,9 @@ UPDATE redrive_item SET state = ?3, why = ?4, at = ?5
 WHERE redrive = ?1 AND dead_letter IN (SELECT value FROM json_each(?2))
 
 -- name: redrive_ended
--- Items under way whose generation has ended, the newest that this redrive opened; and how: dead letter, when it went out,
--- disposition, the category of the dead letter that it left, and, where it left none, why it was given back. What became of
--- a delivery in later generations is another redrive's to count. $1 redrive $2 limit
+-- In-flight items whose latest generation from this replay has ended. Returns the dead letter, release time, state,
+-- category of the new dead letter and category of the withdrawal. Later generations belong to other replays.
+-- $1 redrive $2 limit
 SELECT i.dead_letter, i.at, CASE WHEN s.generation = i.generation THEN s.disposition ELSE 4 END,
        (SELECT n.category FROM {schema}.dead_letter n WHERE n.seq = i.seq AND n.generation = i.generation),
        (SELECT t.category FROM {schema}.transition t
@@ -261,27 +263,26 @@ WHERE s.disposition > 1 OR s.generation > i.generation
 ORDER BY i.dead_letter LIMIT $2::bigint
 
 -- name: redrive_taken
--- Items under way whose deliveries retention has taken: dead letter, when it went out. $1 redrive $2 limit
+-- In-flight items whose deliveries were purged, with their release times. $1 redrive $2 limit
 SELECT i.dead_letter, i.at FROM {schema}.redrive_item i
 WHERE i.redrive = $1::bigint AND i.state = 'under_way'
   AND NOT EXISTS (SELECT 1 FROM {schema}.delivery_state s WHERE s.seq = i.seq)
 ORDER BY i.dead_letter LIMIT $2::bigint
 
 -- name: redrive_canary
--- What became of the first items. $1 redrive $2 how many
+-- Count the canary items by state. $1 redrive $2 canary size
 SELECT state, count(*) FROM (
   SELECT state FROM {schema}.redrive_item WHERE redrive = $1::bigint ORDER BY redrive, dead_letter LIMIT $2::bigint
 ) AS first GROUP BY state
 
 -- name: redrive_reasons
--- What failed again or was skipped, by reason: state, why, how many, the latest. $1 redrive
+-- Count and latest time of failed and skipped items, by reason. $1 redrive
 SELECT i.state, i.why, count(*), max(i.at) FROM {schema}.redrive_item i
 WHERE i.redrive = $1::bigint AND i.state IN ('failed', 'skipped')
 GROUP BY i.state, i.why ORDER BY count(*) DESC, i.why
 
 -- name: redrive_items
--- Items with their delivery IDs (null where retention took the delivery), in order. $1 redrive $2 after this dead letter
--- $3 and so many more $4 limit
+-- A page of items with their delivery IDs (null after a purge). $1 redrive $2 after this dead letter $3 offset $4 limit
 SELECT n.delivery_id, i.state, i.why, i.at, i.ambiguous
 FROM (SELECT * FROM {schema}.redrive_item WHERE redrive = $1::bigint AND dead_letter > $2::bigint
       ORDER BY dead_letter LIMIT $4::bigint OFFSET $3::bigint) i
@@ -289,13 +290,13 @@ LEFT JOIN {schema}.delivery n ON n.seq = i.seq
 ORDER BY i.dead_letter
 
 -- name: redrive_item_of
--- The dead letter by which a delivery is in a plan. $1 redrive $2 seq
+-- The dead letter number of a delivery's item in a plan. $1 redrive $2 seq
 SELECT dead_letter FROM {schema}.redrive_item WHERE redrive = $1::bigint AND seq = $2::bigint
 
 -- name: redrive_others (postgres)
--- Of deliveries, those that another redrive is to bring back, or may (which of halted ones RedriveView.may_resume says): seq,
--- that redrive, its state. In parts: before new items are counted, PostgreSQL would rather read all that another redrive has.
--- $1 seqs $2 now $3 but for this redrive
+-- The given deliveries that are pending in another replay that can still run (see RedriveView.may_resume). The lateral
+-- lookup stops PostgreSQL from scanning a whole replay when its statistics predate the new items.
+-- $1 seqs $2 now $3 redrive to exclude
 SELECT i.seq, r.redrive, r.state
 FROM unnest($1::text::bigint[]) AS s (seq)
 CROSS JOIN LATERAL (SELECT o.seq, o.redrive FROM {schema}.redrive_item o
@@ -313,7 +314,7 @@ WHERE i.state = 'to_go' AND r.redrive <> ?3
   AND (r.expires_at > ?2 OR r.state = 'releasing' OR (r.state = 'halted' AND r.second_person = 0))
 
 -- name: redrive_returns (postgres)
--- How often deliveries were brought back and attempted: seq, count. $1 seqs
+-- Count each delivery's replays that made at least one attempt. $1 seqs
 SELECT a.seq, count(DISTINCT a.generation) FROM {schema}.attempt a
 WHERE a.seq = ANY ($1::text::bigint[]) AND a.generation > 0
 GROUP BY a.seq
@@ -324,7 +325,7 @@ WHERE a.generation > 0
 GROUP BY a.seq
 
 -- name: redrive_has
--- The redrive that is to bring a delivery back: its ID, its state, and why that is so. $1 seq $2 now
+-- The replay in which a delivery is pending: its ID, its state and the reason for that state. $1 seq $2 now
 SELECT r.redrive_id, r.state, r.said_why
 FROM {schema}.redrive_item i JOIN {schema}.redrive r ON r.redrive = i.redrive
 WHERE i.seq = $1::bigint AND i.state = 'to_go'
@@ -333,7 +334,7 @@ WHERE i.seq = $1::bigint AND i.state = 'to_go'
 ORDER BY r.redrive DESC LIMIT 1
 
 -- name: redrive_versions (postgres)
--- In which versions of the application the last attempts of deliveries were made: handler, version. $1 seqs
+-- The distinct (handler, application version) pairs of these deliveries' last attempts. $1 seqs
 SELECT DISTINCT d.handler, w.app_version
 FROM {schema}.delivery d
 CROSS JOIN LATERAL (SELECT a.worker FROM {schema}.attempt a WHERE a.seq = d.seq ORDER BY a.fence DESC LIMIT 1) a
@@ -348,8 +349,7 @@ CROSS JOIN attempt a ON a.seq = d.seq AND a.fence = (SELECT max(b.fence) FROM at
 LEFT JOIN worker w ON w.worker = a.worker
 
 -- name: redrive_of
--- What brought a delivery back: the generation that it opened, the redrive, who planned it when and why, who approved it
--- when and why, and who released it when. $1 seq
+-- Each replay of a delivery: the generation it started, and the details of its planning, approval and release. $1 seq
 SELECT g.generation, r.redrive_id, r.created_at, r.author, r.reason, r.approved_at, r.approver, r.approved_why,
        r.started_at, r.started_by
 FROM {schema}.generation g JOIN {schema}.redrive r ON r.redrive = g.redrive_item
@@ -357,11 +357,12 @@ WHERE g.seq = $1::bigint
 ORDER BY g.generation
 
 -- name: letters_close
--- Open dead letters that nothing brings back any more. $1 dead letters
+-- Discard an open dead letter. $1 dead_letter
 UPDATE {schema}.dead_letter SET state = 'discarded' WHERE dead_letter = $1::bigint AND state = 'open'
 
 -- name: letters_note
--- ... and why, with their deliveries. $1 dead_letter $2 kind $3 now $4 category $5 actor $6 reason
+-- Record in the delivery's history why a dead letter was closed.
+-- $1 dead_letter $2 kind $3 now $4 category $5 actor $6 reason
 INSERT INTO {schema}.transition (seq, at, kind, generation, fence, category, actor, reason)
 SELECT x.seq, $3::bigint, $2::text, x.generation, s.fence, $4::text, $5::text, $6::text
 FROM {schema}.dead_letter x JOIN {schema}.delivery_state s ON s.seq = x.seq

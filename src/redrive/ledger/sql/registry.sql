@@ -1,4 +1,4 @@
--- What is registered besides destinations: subscriptions, event schemas and policies.
+-- Subscriptions, event schemas and retry policies.
 
 -- name: registry_revision
 SELECT registry FROM {schema}.ledger

@@ -1,11 +1,13 @@
 -- Schedules and their due times.
 
 -- name: schedule_list
--- Schedules as schedules.Standing, by name. $1 a worker lives if it was seen since then $2 it counts if since then
--- $3 one schedule, or null
--- A run goes on while it is live, or, where it began a sweep, while any of the newest partitions is: they have the same
--- destination, as other jobs may. One that is held, or waits under a pause of its tenant (gate kind 3), does not count:
--- it would keep back the sweeps of all others. Each is looked up by itself, whatever the planner thinks of it.
+-- Schedules by name, as schedules.Standing.
+-- $1 heartbeat cutoff for live $2 heartbeat cutoff for counts $3 schedule name, or null for all
+--
+-- A schedule is busy while its last run is unfinished or, if that run started a sweep, while any of the newest
+-- partitions is. Partitions are matched by destination and by handler, since other jobs can share the destination. A
+-- partition that is held, or waiting under a tenant pause (gate kind 3), does not count because it would block the
+-- sweeps of all other tenants. Scalar subqueries force one lookup per row regardless of planner statistics.
 SELECT s.name, s.timing, s.handler, s.worker,
        EXISTS (SELECT 1 FROM {schema}.worker w
                WHERE w.worker = s.worker AND w.stopped_at IS NULL AND w.seen_at >= $1::bigint),
@@ -32,13 +34,13 @@ WHERE $3::text IS NULL OR s.name = $3::text
 ORDER BY s.name COLLATE "C"
 
 -- name: schedule_lock
--- Whoever decides waits for whoever decides. $1 name
+-- Serialize the processing of a schedule's due times. $1 name
 SELECT 1 FROM {schema}.job_schedule WHERE name = $1::text FOR UPDATE
 
 -- name: schedule_left_out
--- What workers could do that came after the one that had the schedule last, and outlived it: handlers, how many workers,
--- the longest life, and until when they were seen. One that has only just begun says nothing, and a worker's child has
--- no schedules. $1 that worker $2 who asks $3 how long one lives, unless it stopped by itself
+-- Workers that started after the schedule's last worker and outlived it, grouped by routes: count, longest uptime and
+-- last heartbeat. Excludes workers that have just started and isolated child processes, which have no schedules.
+-- $1 the schedule's last worker $2 calling worker $3 minimum uptime, unless stopped cleanly
 SELECT w.routes, count(*), max(w.seen_at - w.started_at), max(w.seen_at) FROM {schema}.worker w
 WHERE w.worker > $1::integer AND w.worker <> $2::integer AND replace(w.name, '_solo', '') = w.name
   AND w.seen_at > (SELECT l.seen_at FROM {schema}.worker l WHERE l.worker = $1::integer)
@@ -46,11 +48,11 @@ WHERE w.worker > $1::integer AND w.worker <> $2::integer AND replace(w.name, '_s
 GROUP BY w.routes
 
 -- name: schedule_worker
--- What a worker could do. $1 worker
+-- A worker's routes. $1 worker
 SELECT routes FROM {schema}.worker WHERE worker = $1::integer
 
 -- name: schedule_worked
--- When any of the newest workers was last seen.
+-- The latest heartbeat among the newest workers.
 SELECT max(w.seen_at) FROM (SELECT seen_at FROM {schema}.worker ORDER BY worker DESC LIMIT 1000) AS w
 
 -- name: schedule_insert
@@ -67,17 +69,18 @@ SET timing = $2::text, handler = $3::text, worker = $4::integer, decided_at = $5
 WHERE name = $1::text
 
 -- name: occurrence_run
--- Due times in a span that have their delivery, or will get it, since somebody asked for them. $1 schedule $2 $3 span
+-- Due times in a range that have a delivery or a requested run. $1 schedule $2 from $3 to
 SELECT due_at FROM {schema}.job_occurrence
 WHERE schedule = $1::text AND due_at BETWEEN $2::bigint AND $3::bigint AND decision IN ('run', 'requested')
 
 -- name: occurrence_requested
--- Due times that somebody asked for, the oldest first. $1 schedule $2 limit
+-- Due times of requested runs, oldest first. $1 schedule $2 limit
 SELECT due_at FROM {schema}.job_occurrence WHERE schedule = $1::text AND decision = 'requested'
 ORDER BY due_at LIMIT $2::bigint
 
 -- name: occurrence_decide (postgres)
--- What was decided of due times; one that has a delivery keeps it. $1 schedule $2 now $3 JSON [[due, decision, seq], ...]
+-- Store the scheduler's decisions. An existing row changes only from 'requested' to 'run'.
+-- $1 schedule $2 now $3 JSON [[due, decision, seq], ...]
 INSERT INTO {schema}.job_occurrence AS o (schedule, due_at, decision, decided_at, seq)
 SELECT $1::text, (e.row ->> 0)::bigint, e.row ->> 1, $2::bigint, (e.row ->> 2)::bigint
 FROM json_array_elements($3::text::json) AS e (row)
@@ -93,12 +96,12 @@ SET decision = excluded.decision, decided_at = excluded.decided_at, seq = exclud
 WHERE job_occurrence.decision = 'requested' AND excluded.decision = 'run'
 
 -- name: occurrence_undecide
--- Forget what was decided of due times that have not come, but for runs. $1 schedule $2 now
+-- Delete the decisions for future due times, except started and requested runs. $1 schedule $2 now
 DELETE FROM {schema}.job_occurrence
 WHERE schedule = $1::text AND due_at > $2::bigint AND decision NOT IN ('run', 'requested')
 
 -- name: schedule_pause
--- $1 name $2 since when $3 by whom $4 why; all null: not any more
+-- Pause a schedule, or resume it by passing nulls. $1 name $2 paused_at $3 actor $4 reason
 UPDATE {schema}.job_schedule SET paused_at = $2::bigint, paused_by = $3::text, paused_why = $4::text WHERE name = $1::text
 
 -- name: occurrence_list
@@ -112,7 +115,7 @@ WHERE o.schedule = $1::text AND o.due_at < $2::bigint AND ($3::text IS NULL OR o
 ORDER BY o.due_at DESC LIMIT $4::bigint
 
 -- name: occurrence_request (postgres)
--- Ask for runs, but of due times that have one, or were asked for. $1 schedule $2 now $3 JSON [due, ...] $4 who asks
+-- Request runs, skipping due times that already ran or were requested. $1 schedule $2 now $3 JSON [due, ...] $4 actor
 INSERT INTO {schema}.job_occurrence AS o (schedule, due_at, decision, decided_at, actor)
 SELECT $1::text, e.due::bigint, 'requested', $2::bigint, $4::text
 FROM json_array_elements_text($3::text::json) AS e (due)
@@ -128,7 +131,7 @@ SET decision = excluded.decision, decided_at = excluded.decided_at, actor = excl
 WHERE job_occurrence.decision NOT IN ('run', 'requested')
 
 -- name: occurrence_forget
--- $1 schedule $2 due, and decided, before $3 how many
+-- Delete old occurrences. $1 schedule $2 cutoff for both due_at and decided_at $3 limit
 DELETE FROM {schema}.job_occurrence
 WHERE schedule = $1::text AND due_at IN (
   SELECT o.due_at FROM {schema}.job_occurrence o

@@ -1,4 +1,4 @@
--- Connections and their transactions: settings, plans, the clock, and what a ledger needs of its server.
+-- Connection and transaction settings, planner settings, the clock, and server checks.
 
 -- name: environment
 SELECT environment FROM {schema}.ledger
@@ -16,20 +16,20 @@ UPDATE clock SET now = ?1
 BEGIN TRANSACTION ISOLATION LEVEL REPEATABLE READ READ ONLY
 
 -- name: caller_begin (postgres)
--- What a caller's own transaction must belong to, and ledger time.
+-- Identify the ledger that the application's connection points to, and read ledger time.
 SELECT environment, {schema}.clock_us(), created_at FROM {schema}.ledger
 
 -- name: session_settings (postgres)
--- A commit that returned is on the disk, whatever the database's default is; a stronger one stays. The rest of what a
--- session of ours relies on are its startup options: two of them are returned, since a pooler may have dropped them.
--- In that case the change is transaction-local, because other clients share the session.
+-- Make commits durable even if synchronous_commit defaults to off. Any other value is kept. The remaining settings are
+-- startup options, and two are returned to detect a pooler that dropped them. In that case the change is
+-- transaction-local, because other clients share the session.
 SELECT current_setting('lock_timeout'), current_setting('idle_in_transaction_session_timeout')
 FROM (SELECT set_config('synchronous_commit', CASE current_setting('synchronous_commit') WHEN 'off' THEN 'on'
                         ELSE current_setting('synchronous_commit') END,
                         current_setting('lock_timeout') <> '10s')) AS durable
 
 -- name: transaction_settings (postgres)
--- The same for one transaction, where a pooler hands the session to others; and a test's time. $1 time or ''
+-- Apply the session settings to one transaction, for use behind a pooler. $1 clock override for tests, or ''
 SELECT set_config('synchronous_commit', CASE current_setting('synchronous_commit') WHEN 'off' THEN 'on'
                                         ELSE current_setting('synchronous_commit') END, true),
        set_config('statement_timeout', '60s', true), set_config('lock_timeout', '10s', true),
@@ -41,20 +41,21 @@ SELECT set_config('synchronous_commit', CASE current_setting('synchronous_commit
 SELECT pg_current_xact_id_if_assigned()::text
 
 -- name: transaction_status (postgres)
--- Whether a transaction whose commit was not answered took effect. $1 its ID
+-- The status of a transaction whose COMMIT got no response. $1 transaction ID
 SELECT pg_xact_status($1::text::xid8)
 
 -- name: steady_plans (postgres)
--- For the rest of a read: plans that walk indexes, whatever the statistics were taken on. Where a table has no fitting
--- index it is still scanned. $1 whether to sort where another index gives the order, as on or off
+-- Prefer index scans for the rest of the transaction, regardless of statistics. A table without a suitable index is
+-- still scanned sequentially.
+-- $1 enable_sort, on or off
 SELECT set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true),
        set_config('enable_hashjoin', 'off', true), set_config('enable_mergejoin', 'off', true),
        set_config('enable_hashagg', 'off', true), set_config('jit', 'off', true),
        set_config('enable_sort', $1::text, true)
 
 -- name: plan_mode (postgres)
--- Plans are kept once they cannot have been made for a small table: on a page or two, every index costs the same, and a
--- scan of all of it costs no more than a look-up. 16 pages are enough.
+-- Cache generic plans only once the tables have 16 pages. On a smaller table, all indexes and a full scan cost about
+-- the same, so the cached plan could be a bad one.
 SELECT set_config('plan_cache_mode', CASE
          WHEN pg_relation_size('{schema}.delivery_state') >= 131072 AND pg_relation_size('{schema}.delivery') >= 131072
               AND pg_relation_size('{schema}.event') NOT BETWEEN 1 AND 131071
@@ -79,13 +80,13 @@ SELECT pg_backend_pid()
 SELECT (extract(epoch FROM clock_timestamp()) * 1000000)::bigint
 
 -- name: check_settings (postgres)
--- Settings as a new session of this user has them, whatever this session has set since.
+-- The settings that a new session of this user gets, ignoring changes made in this session.
 SELECT name, reset_val FROM pg_settings
 WHERE name IN ('fsync', 'full_page_writes', 'synchronous_commit', 'autovacuum', 'track_counts',
                'default_transaction_isolation', 'default_transaction_read_only')
 
 -- name: check_connections (postgres)
--- Connections that may be, and that are: of the server, of this database, of this user. A limit of -1 is none.
+-- Connection limits and current counts for the server, this database and this user. -1 means unlimited.
 SELECT current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int,
        (SELECT sum(s.numbackends)::int FROM pg_stat_database s),
        (SELECT d.datconnlimit FROM pg_database d WHERE d.datname = current_database()),
@@ -94,7 +95,7 @@ SELECT current_setting('max_connections')::int - current_setting('superuser_rese
        (SELECT count(*)::int FROM pg_stat_activity a WHERE a.usename = current_user)
 
 -- name: check_privileges (postgres)
--- What this user may not do in the schema, and a worker must: kind, name, privilege. $1 the schema
+-- Privileges that a worker needs and this user lacks: object kind, name, privilege. $1 the schema
 WITH n AS (SELECT oid FROM pg_namespace WHERE nspname = $1::text)
 SELECT 'SCHEMA', $1::text, 'USAGE' FROM n WHERE NOT has_schema_privilege(n.oid, 'USAGE')
 UNION ALL
@@ -105,7 +106,7 @@ WHERE NOT has_table_privilege(c.oid, p.privilege) AND (p.privilege = 'SELECT' OR
 UNION ALL
 SELECT 'SEQUENCE', c.relname::text, 'USAGE'
 FROM n JOIN pg_class c ON c.relnamespace = n.oid
-WHERE CASE c.relkind WHEN 'S' THEN NOT has_sequence_privilege(c.oid, 'USAGE') END   -- an error for what is no sequence
+WHERE CASE c.relkind WHEN 'S' THEN NOT has_sequence_privilege(c.oid, 'USAGE') END   -- raises for a non-sequence
 UNION ALL
 SELECT 'FUNCTION', f.proname::text, 'EXECUTE'
 FROM n JOIN pg_proc f ON f.pronamespace = n.oid WHERE NOT has_function_privilege(f.oid, 'EXECUTE')

@@ -1,7 +1,7 @@
 -- The counts that `redrive status` shows.
 
 -- name: status_ledger (postgres)
--- How many identities there are, counted up to a cap. $1 cap
+-- Ledger metadata, ledger time and a capped count of identity rows. $1 cap
 SELECT l.environment, l.created_at, {schema}.clock_us(), (SELECT max(version) FROM {schema}.schema_migration),
        (SELECT count(*) FROM (SELECT 1 FROM {schema}.identity LIMIT $1::bigint) AS accepted)
 FROM {schema}.ledger l
@@ -36,13 +36,13 @@ SELECT count(*) FROM (
 )
 
 -- name: count_newest
--- The newest deliveries by disposition and hold. $1 how many
+-- Count the newest deliveries by state and hold. $1 deliveries to scan
 SELECT disposition, hold, count(*)
 FROM (SELECT disposition, hold FROM {schema}.delivery_state ORDER BY seq DESC LIMIT $1::bigint) AS newest
 GROUP BY 1, 2
 
 -- name: count_dead_letters (postgres)
--- Open dead letters, dead letters of any state, and those whose deliveries were brought back, up to a cap. $1 cap
+-- Capped counts of open, all and replayed dead letters. $1 cap
 SELECT (SELECT count(*) FROM (SELECT 1 FROM {schema}.dead_letter WHERE state = 'open'
                               ORDER BY destination, cause, category, dead_letter LIMIT $1::bigint) AS counted),
        (SELECT count(*) FROM (SELECT 1 FROM {schema}.dead_letter ORDER BY dead_letter LIMIT $1::bigint) AS counted),
@@ -55,20 +55,20 @@ SELECT (SELECT count(*) FROM (SELECT 1 FROM dead_letter INDEXED BY dead_letter_o
        (SELECT count(*) FROM (SELECT 1 FROM dead_letter INDEXED BY dead_letter_redriven WHERE state = 'redriven' LIMIT ?1))
 
 -- name: leases (postgres)
--- Open leases: how many, the oldest one's start, and how many have run out. A lease lasts an hour at most, so waiting
--- work whose age ends later is not read. $1 now
+-- Lease count, oldest start time and expired lease count. Leases last at most an hour, so the index scan stops there.
+-- $1 now
 SELECT count(*), min(started_at), coalesce(sum((leased_until <= $1::bigint)::integer), 0)
 FROM {schema}.delivery_state
 WHERE disposition <= 1 AND (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) <= $1::bigint + 3600000000
   AND disposition = 1
 
 -- name: leases (sqlite)
--- Open leases: how many, the oldest one's start, and how many have run out. ?1 now
+-- Lease count, oldest start time and expired lease count. ?1 now
 SELECT count(*), min(started_at), coalesce(sum(leased_until <= ?1), 0)
 FROM delivery_state INDEXED BY delivery_state_leased WHERE disposition = 1
 
 -- name: destinations_disabled
--- Destinations that are disabled, and why. $1 how many
+-- Disabled destinations and the reasons. $1 limit
 SELECT destination_id, tenant, name, disabled_at, disabled_why
 FROM {schema}.destination
 WHERE enabled = 0
@@ -82,7 +82,7 @@ SELECT code, sum(count)::bigint FROM {schema}.rejection GROUP BY code ORDER BY c
 SELECT code, count FROM rejection ORDER BY code
 
 -- name: repeats_total (postgres)
--- Repeated enqueues of the newest deliveries that had any. $1 how many deliveries
+-- Total duplicate and conflicting enqueues of the newest deliveries that have any. $1 delivery limit
 SELECT coalesce(sum(duplicates), 0)::bigint, coalesce(sum(conflicts), 0)::bigint, count(*)
 FROM (SELECT sum(duplicates) AS duplicates, sum(conflicts) AS conflicts FROM {schema}.repeat_count
       GROUP BY seq ORDER BY seq DESC LIMIT $1::bigint) AS newest

@@ -1,7 +1,7 @@
--- What `redrive verify` reads: each table by ranges of deliveries.
+-- Queries for `redrive verify`, which reads each table in ranges of seqs.
 
 -- name: verify_top (postgres)
--- The highest seq on the ledger, in whichever table that has an index on it, and the highest event_seq.
+-- The highest seq in any table that indexes it, and the highest event_seq.
 SELECT greatest(coalesce((SELECT max(seq) FROM {schema}.delivery), 0),
                 coalesce((SELECT max(seq) FROM {schema}.delivery_state), 0),
                 coalesce((SELECT max(seq) FROM {schema}.attempt), 0),
@@ -13,7 +13,7 @@ SELECT greatest(coalesce((SELECT max(seq) FROM {schema}.delivery), 0),
        coalesce((SELECT max(event_seq) FROM {schema}.event), 0)
 
 -- name: verify_top (sqlite)
--- The highest seq on the ledger, in whichever table, and the highest event_seq.
+-- The highest seq in any table, and the highest event_seq.
 SELECT max(coalesce((SELECT max(seq) FROM identity), 0), coalesce((SELECT max(seq) FROM delivery), 0),
            coalesce((SELECT max(seq) FROM delivery_state), 0), coalesce((SELECT max(seq) FROM attempt), 0),
            coalesce((SELECT max(seq) FROM generation), 0), coalesce((SELECT max(seq) FROM dead_letter), 0),
@@ -22,7 +22,8 @@ SELECT max(coalesce((SELECT max(seq) FROM identity), 0), coalesce((SELECT max(se
        coalesce((SELECT max(event_seq) FROM event), 0)
 
 -- name: verify_window (postgres)
--- The last seq of the next chunk: so many deliveries at most, and not many more entries. $1 after $2 chunk $3 top
+-- The last seq of the next chunk, which bounds the number of both deliveries and history rows.
+-- $1 after $2 chunk size $3 highest seq
 SELECT min(last) FROM (
   SELECT coalesce((SELECT seq FROM {schema}.delivery WHERE seq > $1::bigint ORDER BY seq
                    LIMIT 1 OFFSET $2::bigint - 1), $3::bigint) AS last
@@ -51,8 +52,9 @@ SELECT min(last) FROM (
 )
 
 -- name: verify_identity (postgres)
--- The identities of a range of deliveries, and when retention took the delivery. They have no index on seq: those that
--- belong to no delivery are found by verify_orphans. $1 after $2 to
+-- The identity rows of a range of deliveries. identity has no index on seq, so verify_orphans finds rows without a
+-- delivery.
+-- $1 after $2 to
 SELECT i.seq, i.delivery_id, i.payload_hash, i.purged_at
 FROM {schema}.delivery d
 CROSS JOIN LATERAL (SELECT i.seq, i.delivery_id, i.payload_hash, i.purged_at FROM {schema}.identity i
@@ -60,11 +62,11 @@ CROSS JOIN LATERAL (SELECT i.seq, i.delivery_id, i.payload_hash, i.purged_at FRO
 WHERE d.seq > $1::bigint AND d.seq <= $2::bigint AND i.seq = d.seq
 
 -- name: verify_identity (sqlite)
--- Identities, and when retention took the delivery. ?1 after ?2 to
+-- The identity rows in a range of seqs. ?1 after ?2 to
 SELECT seq, delivery_id, payload_hash, purged_at FROM identity WHERE seq > ?1 AND seq <= ?2
 
 -- name: verify_delivery (postgres)
--- Facts, without the payload. The order is fold.Facts'. $1 after $2 to
+-- Delivery rows without the payload, as history.Facts. $1 after $2 to
 SELECT d.seq, d.delivery_id, d.handler, d.tenant, d.scope, d.destination, d.event_seq, coalesce(length(d.payload), 0),
        d.content_type, d.envelope_version, d.policy_version, d.max_attempts, d.deadline_at, d.first_queued_at,
        d.first_due_at, d.first_hold, e.payload_hash, e.content_type
@@ -81,31 +83,31 @@ FROM delivery d LEFT JOIN event e ON e.event_seq = d.event_seq
 WHERE d.seq > ?1 AND d.seq <= ?2
 
 -- name: verify_state
--- The order is fold.State's. $1 after $2 to
+-- Columns in history.State order. $1 after $2 to
 SELECT seq, route, flow, lane, disposition, hold, generation, attempt, max_attempts, deadline_at, available_at, fence,
        leased_by, leased_until, started_at, deferrals, own_faults, ambiguous, cancel_requested, last_category, share
 FROM {schema}.delivery_state WHERE seq > $1::bigint AND seq <= $2::bigint
 
 -- name: verify_generation
--- The order is fold.Generation's. $1 after $2 to
+-- Columns in history.Generation order. $1 after $2 to
 SELECT seq, generation, replay_id, parent, max_attempts, deadline_at, policy_version, opened_at
 FROM {schema}.generation WHERE seq > $1::bigint AND seq <= $2::bigint
 ORDER BY seq, generation
 
 -- name: verify_attempt
--- The order is fold.Attempt's. $1 after $2 to
+-- Columns in history.Attempt order. $1 after $2 to
 SELECT seq, fence, generation, number, started_at, ended_at, outcome, category, next_at, deferrals, flags, status
 FROM {schema}.attempt WHERE seq > $1::bigint AND seq <= $2::bigint
 ORDER BY seq, fence
 
 -- name: verify_transition
--- The order is fold.Transition's. $1 after $2 to
+-- Columns in history.Transition order. $1 after $2 to
 SELECT seq, transition, at, kind, generation, fence, category, amount FROM {schema}.transition
 WHERE seq > $1::bigint AND seq <= $2::bigint
 ORDER BY seq, transition
 
 -- name: verify_dead_letter
--- The order is fold.DeadLetter's. $1 after $2 to
+-- Columns in history.DeadLetter order. $1 after $2 to
 SELECT seq, generation, state, handler, tenant, scope, destination, cause, category, attempts, first_at, last_at,
        ambiguous, policy_version, died_at
 FROM {schema}.dead_letter WHERE seq > $1::bigint AND seq <= $2::bigint
@@ -131,7 +133,7 @@ ORDER BY seq
 SELECT seq, duplicates, conflicts FROM repeat_count WHERE seq > ?1 AND seq <= ?2
 
 -- name: verify_payload (postgres)
--- The payload that a delivery carries or shares. $1 from $2 to
+-- Each delivery's own payload, or its event's payload if the content types differ. $1 from $2 to
 SELECT d.seq, d.content_type, coalesce(d.payload, e.payload)
 FROM {schema}.delivery d
 LEFT JOIN LATERAL (SELECT e.payload, e.content_type FROM {schema}.event e
@@ -144,15 +146,14 @@ FROM delivery d LEFT JOIN event e ON e.event_seq = d.event_seq
 WHERE d.seq >= ?1 AND d.seq <= ?2 AND (d.payload IS NOT NULL OR d.content_type <> e.content_type)
 
 -- name: verify_orphans (postgres)
--- Identities in the order of their ID: each one's seq, when retention took its delivery, and the delivery ID of the
--- delivery with that seq. $1 after $2 limit
+-- Identity rows in ID order, each with the ID of the delivery row that has the same seq. $1 after $2 limit
 SELECT i.delivery_id, i.seq, i.purged_at, (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = i.seq)
 FROM {schema}.identity i WHERE i.delivery_id > $1::bytea
 ORDER BY i.delivery_id LIMIT $2::bigint
 
 -- name: verify_event
--- Events, without the payload; then when retention took it, and whether it has taken any delivery since the event was
--- accepted. $1 after $2 limit
+-- Events without the payload. The last column is whether any delivery was purged since the event was published.
+-- $1 after $2 limit
 SELECT e.event_seq, e.event_id, e.payload_hash, length(e.payload), e.accepted_at, e.fan_out,
        (SELECT count(*) FROM {schema}.delivery d WHERE d.event_seq = e.event_seq), e.purged_at,
        EXISTS (SELECT 1 FROM {schema}.identity i WHERE i.purged_at >= e.accepted_at)
@@ -169,7 +170,7 @@ WHERE event_seq >= $1::bigint AND event_seq <= $2::bigint
 SELECT version, spec FROM {schema}.policy
 
 -- name: verify_latest
--- The latest time in the tables that are not read delivery by delivery.
+-- The latest timestamp in the worker and audit tables.
 SELECT greatest(coalesce((SELECT max(seen_at) FROM {schema}.worker), 0),
                 coalesce((SELECT max(stopped_at) FROM {schema}.worker), 0),
                 coalesce((SELECT max(at) FROM {schema}.audit), 0))

@@ -1,8 +1,7 @@
--- What `redrive why` looks at.
+-- Queries for `redrive why`. claim.sql defines routes, shares, flows, lanes and stages.
 
 -- name: why_known
--- Whether work was accepted for a destination called so, and for a tenant; or something is in force there, or the tenant has
--- a destination. $1 name
+-- Whether a name is known as a destination, and whether it is known as a tenant. $1 name
 SELECT EXISTS (SELECT 1 FROM {schema}.delivery WHERE destination = $1::text)
          OR EXISTS (SELECT 1 FROM {schema}.gate WHERE kind = 2 AND name = $1::text),
        EXISTS (SELECT 1 FROM {schema}.delivery WHERE tenant = $1::text)
@@ -10,7 +9,7 @@ SELECT EXISTS (SELECT 1 FROM {schema}.delivery WHERE destination = $1::text)
          OR EXISTS (SELECT 1 FROM {schema}.gate WHERE kind = 3 AND name = $1::text)
 
 -- name: why_handlers (postgres)
--- Handlers that the newest workers execute, that have a gate, or that the newest deliveries are for. $1 workers $2 deliveries
+-- Handler names from the newest workers, gate rows and the newest deliveries. $1 workers to scan $2 deliveries to scan
 SELECT r.value ->> 0
 FROM (SELECT routes FROM {schema}.worker ORDER BY worker DESC LIMIT $1::bigint) w
 CROSS JOIN LATERAL jsonb_array_elements(w.routes::jsonb) r
@@ -24,18 +23,18 @@ UNION ALL SELECT name FROM gate WHERE kind = 1
 UNION ALL SELECT handler FROM delivery WHERE seq > (SELECT max(seq) FROM delivery) - ?2
 
 -- name: why_destination
--- Whether a destination takes anything, and why not; and whether another tenant has one that is called so. $1 destination ID
+-- A destination's enabled state, and whether another tenant uses the same name. $1 destination ID
 SELECT tenant, name, enabled, disabled_at, disabled_why, probe_at,
        EXISTS (SELECT 1 FROM {schema}.destination o WHERE o.name = d.name AND o.tenant <> d.tenant)
 FROM {schema}.destination d
 WHERE destination_id = $1::text
 
 -- name: why_state
--- Whose turn one delivery waits for, and where it stands on its way. $1 seq
+-- A delivery's fair-queueing keys and stage. $1 seq
 SELECT route, flow, share, stage FROM {schema}.delivery_state WHERE seq = $1::bigint
 
 -- name: why_pause (postgres)
--- The pause in force at a gate. $1 kind $2 name
+-- A scope's active pause. $1 kind $2 name
 SELECT p.paused_at, p.until_at, p.actor, p.reason, p.stops_age
 FROM {schema}.gate g JOIN {schema}.pause p ON p.pause = g.pause WHERE g.kind = $1::smallint AND g.name = $2::text
 
@@ -44,7 +43,7 @@ SELECT p.paused_at, p.until_at, p.actor, p.reason, p.stops_age
 FROM gate g CROSS JOIN pause p ON p.pause = g.pause WHERE g.kind = ?1 AND g.name = ?2
 
 -- name: why_places (postgres)
--- Since when the oldest of the places under a limit on concurrency is taken. $1 kind $2 name $3 now
+-- Start time of the oldest attempt that holds a concurrency permit in a scope. $1 kind $2 name $3 now
 SELECT min(s.started_at)
 FROM {schema}.gate g JOIN {schema}.permit p ON p.gate = g.gate
 CROSS JOIN LATERAL (SELECT s.started_at FROM {schema}.delivery_state s
@@ -59,7 +58,7 @@ CROSS JOIN delivery_state s ON s.seq = p.seq AND s.fence = p.fence
 WHERE g.kind = ?1 AND g.name = ?2 AND p.given_away = 0 AND +s.disposition = 1 AND s.leased_until > ?3
 
 -- name: why_line (postgres)
--- What of one flow is due and in line: up to a cap, since when, and the first.
+-- A flow's due deliveries in the ready queue: capped count, and the due time and seq of the oldest.
 -- $1 route $2 lane $3 share $4 flow $5 now $6 cap
 SELECT count(*), (min(ARRAY[available_at, seq]))[1], (min(ARRAY[available_at, seq]))[2] FROM (
   SELECT available_at, seq FROM {schema}.delivery_state
@@ -77,9 +76,9 @@ SELECT count(*), min(available_at), seq FROM (
 )
 
 -- name: why_attempted (postgres)
--- What of the flows from one to another, of one route, is in line after an attempt, or out of line: each seq, and whether it
--- was attempted and nothing holds it so much. Up to a cap.
--- $1 route $2 first share $3 first flow $4 last share $5 last flow $6 the hold from which on it does not count $7 cap
+-- Waiting deliveries in a range of flows, excluding first attempts in the ready queue. Returns each seq and whether it
+-- is a retry or replay with a hold below $6.
+-- $1 route $2 first share $3 first flow $4 last share $5 last flow $6 lowest excluded hold $7 cap
 SELECT seq, CASE WHEN lane > 0 AND hold < $6::smallint THEN 1 ELSE 0 END FROM (
   (SELECT seq, lane, hold FROM {schema}.delivery_state
    WHERE disposition = 0 AND hold = 0 AND stage = 0 AND route = $1::bigint AND lane = 1
@@ -110,8 +109,8 @@ SELECT seq, lane > 0 AND hold < ?6 FROM (
 LIMIT ?7
 
 -- name: why_marked (postgres)
--- Of the same, that which bears the mark of a doubt, and then what failed with a 5xx, since a 500 leaves a doubt without a
--- mark: their seqs. $7 how many are looked at $8 cap
+-- Like why_attempted, but returns only seqs flagged as ambiguous, followed by those that failed with a 5xx status,
+-- because a 500 is ambiguous without setting the flag. $7 rows to scan $8 cap
 SELECT seq FROM (
   SELECT seq, hold, ambiguous, last_category FROM (
     (SELECT seq, hold, ambiguous, last_category FROM {schema}.delivery_state
@@ -146,7 +145,7 @@ SELECT seq FROM (
 ) WHERE hold < ?6 AND (ambiguous = 1 OR last_category = 'http_5xx') ORDER BY ambiguous DESC LIMIT ?8
 
 -- name: routes_aside (postgres)
--- Every route of which something waits out of line: from one to the next, by the index. $1 cap
+-- All routes with waiting deliveries outside the ready queue, by loose index scan. $1 cap
 WITH RECURSIVE r (route) AS (
   (SELECT route FROM {schema}.delivery_state WHERE disposition = 0 AND (stage <> 0 OR hold <> 0) ORDER BY route LIMIT 1)
   UNION ALL
@@ -168,7 +167,7 @@ WITH RECURSIVE r (route) AS (
 SELECT route FROM r WHERE route IS NOT NULL
 
 -- name: why_ahead (postgres)
--- What is due before one delivery in its own flow, up to a cap.
+-- Count the due deliveries ahead of a delivery in its flow.
 -- $1 route $2 lane $3 share $4 flow $5 priority $6 available_at $7 seq $8 now $9 cap
 SELECT count(*) FROM (
   SELECT 1 FROM {schema}.delivery_state
@@ -188,8 +187,9 @@ SELECT count(*) FROM (
 )
 
 -- name: why_live (postgres)
--- What there is live, by how it stands: 0 running, 1 lost, 2 held for a disabled destination, 3 held by somebody,
--- 4 to be attempted alone, 5 due, 6 later. Of each how many, since or from when, and the first.
+-- Unfinished deliveries by condition: 0 running, 1 lease expired, 2 held for a disabled destination, 3 held by an
+-- operator, 4 awaiting an isolated attempt, 5 due, 6 scheduled. Returns each group's count and the start or due time
+-- and seq of its earliest delivery.
 -- $1 handler $2 destination $3 tenant (null: any) $4 now $5 cap
 WITH s AS MATERIALIZED (
   SELECT s.seq, s.disposition, s.hold, s.stage, s.available_at, s.started_at, s.leased_until
@@ -221,7 +221,7 @@ SELECT what, count(*), min(at), seq FROM (
 ) GROUP BY what
 
 -- name: why_newest_destination (postgres)
--- The same of the newest deliveries of one destination. $1 destination $2 now $3 how many
+-- Like why_live, for a destination's newest deliveries. $1 destination $2 now $3 deliveries to scan
 WITH d AS MATERIALIZED (
   SELECT seq FROM {schema}.delivery
   WHERE (destination, seq) >= ($1::text, -1) AND (destination, seq) <= ($1::text, 9223372036854775807)
@@ -250,11 +250,12 @@ SELECT what, count(*), min(at), seq FROM (
 ) GROUP BY what
 
 -- name: why_live_tenant (postgres)
--- What there is live of one tenant, by where it goes, and by how it stands as above; and how many were looked at. What
--- waits is read from the tenant's own part of the indexes, whatever others have; and after what runs, which is counted
--- however much waits. That is looked for among what ends first of everybody's: a lease lasts an hour at most, and mostly a
--- minute, while there may be any number of rows whose age ends within the hour.
--- $1 share $2 handler (null: any) $3 now $4 cap $5 JSON array of the routes that have something waiting
+-- Like why_live, for one tenant and grouped by destination. The last column is the number of rows scanned.
+--
+-- Running deliveries are read first, so a backlog cannot crowd them out. They are found in a capped scan of all
+-- tenants' rows that expire soonest: leases last at most an hour and usually a minute, but any number of deadlines can
+-- fall within that hour. Waiting deliveries come from the tenant's own index ranges.
+-- $1 share $2 handler (null: any) $3 now $4 cap $5 JSON array of routes with waiting deliveries
 WITH r (route) AS MATERIALIZED (SELECT value::bigint FROM json_array_elements_text($5::text::json)),
 s AS MATERIALIZED (
   SELECT s.* FROM (

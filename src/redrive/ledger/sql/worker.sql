@@ -1,4 +1,4 @@
--- Workers: who they are, since when they are silent, and what is there for them to know how to do.
+-- Worker registration, heartbeats, maintenance election, and the envelope versions in use.
 
 -- name: worker_insert
 INSERT INTO {schema}.worker (name, host, pid, version, routes, started_at, seen_at, slots, app_version)
@@ -6,29 +6,29 @@ VALUES ($1::text, $2::text, $3::integer, $4::text, $5::text, $6::bigint, $6::big
 RETURNING worker
 
 -- name: worker_seen
--- It lives. $1 worker $2 now $3 unless it was seen later than that
+-- Record a heartbeat. $1 worker $2 now $3 skip if the last heartbeat is later than this
 UPDATE {schema}.worker SET seen_at = $2::bigint WHERE worker = $1::integer AND seen_at <= $3::bigint
 
 -- name: worker_there
--- When some worker was last known to be at the ledger by a time, among the newest ones. $1 that time
+-- The latest heartbeat or start of any recent worker, up to a cutoff. $1 cutoff
 SELECT max(CASE WHEN w.seen_at <= $1::bigint THEN w.seen_at WHEN w.started_at <= $1::bigint THEN w.started_at END)
 FROM (SELECT started_at, seen_at FROM {schema}.worker ORDER BY worker DESC LIMIT 1000) AS w
 
 -- name: maintenance_ran
--- When a job that one worker does for all last ran. $1 job
+-- When a maintenance job last ran. $1 job
 SELECT ran_at FROM {schema}.maintenance WHERE job = $1::text
 
 -- name: maintenance_turn
--- A worker's turn at such a job, unless another one had it. $1 job $2 now $3 last run by then
+-- Claim the next run of a maintenance job, unless another worker ran it recently. $1 job $2 now $3 last-run cutoff
 INSERT INTO {schema}.maintenance AS m (job, ran_at) VALUES ($1::text, $2::bigint)
 ON CONFLICT (job) DO UPDATE SET ran_at = excluded.ran_at WHERE m.ran_at <= $3::bigint
 
 -- name: maintenance_set_back (sqlite)
--- After a repair of the clock: nothing ran later than now. ?1 now
+-- After a clock repair, clamp maintenance run times to now. ?1 now
 UPDATE maintenance SET ran_at = ?1 WHERE ran_at > ?1
 
 -- name: workers_set_back (sqlite)
--- ... and nobody was seen later. ?1 now
+-- After a clock repair, clamp heartbeat times to now. ?1 now
 UPDATE worker SET seen_at = ?1 WHERE seen_at > ?1
 
 -- name: worker_stopped
@@ -38,18 +38,19 @@ UPDATE {schema}.worker SET stopped_at = $2::bigint, seen_at = $2::bigint WHERE w
 SELECT routes FROM {schema}.worker WHERE stopped_at IS NULL AND seen_at >= $1::bigint
 
 -- name: workers_versioned
--- Whether any worker ever said which version of the application it runs.
+-- Whether any worker has reported an application version.
 SELECT EXISTS (SELECT 1 FROM {schema}.worker WHERE app_version IS NOT NULL)
 
 -- name: workers_seen
--- Workers that have not stopped and were seen lately, newest first. $1 since $2 limit
+-- Workers with a recent heartbeat that have not stopped, newest first. $1 since $2 limit
 SELECT name, host, pid, version, routes, started_at, seen_at FROM {schema}.worker
 WHERE stopped_at IS NULL AND seen_at >= $1::bigint
 ORDER BY worker DESC LIMIT $2::bigint
 
 -- name: workers_list (postgres)
--- Workers that have not stopped, newest first, with the leases that each holds. A lease lasts an hour at most, so waiting
--- work whose age ends later is not read. $1 seen since $2 limit
+-- Workers that have not stopped, newest first, with their lease counts. Leases last at most an hour, so the index scan
+-- stops there.
+-- $1 seen since $2 limit
 WITH held (worker, leases) AS MATERIALIZED (
   SELECT leased_by, count(*) FROM {schema}.delivery_state
   WHERE disposition <= 1 AND (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END)
@@ -64,7 +65,7 @@ WHERE w.stopped_at IS NULL AND w.seen_at >= $1::bigint
 ORDER BY w.worker DESC LIMIT $2::bigint
 
 -- name: workers_list (sqlite)
--- Workers that have not stopped, newest first, with the leases that each holds. ?1 seen since ?2 limit
+-- Workers that have not stopped, newest first, with their lease counts. ?1 seen since ?2 limit
 WITH held (worker, leases) AS MATERIALIZED (
   SELECT leased_by, count(*) FROM delivery_state INDEXED BY delivery_state_leased
   WHERE disposition = 1 GROUP BY leased_by
@@ -76,14 +77,15 @@ WHERE w.stopped_at IS NULL AND w.seen_at >= ?1
 ORDER BY w.worker DESC LIMIT ?2
 
 -- name: workers_running
--- Processes of workers that never said that they stopped. $1 seen since
+-- The host and PID of workers that have not reported a shutdown. $1 seen since
 SELECT host, pid FROM {schema}.worker WHERE stopped_at IS NULL AND seen_at >= $1::bigint
 
 -- name: envelopes (postgres)
--- Live deliveries by handler, envelope version and policy version: waiting, held and leased ones, when the oldest was
--- accepted; then how many held ones, leased ones and held flows were looked at. Every route that waits is found, by the
--- index, and every flow that is held; of each route, and of each list, no more rows are read than the cap. A lease lasts
--- an hour at most, so waiting work whose age ends later is not read for the leased ones. $1 cap $2 most routes, flows
+-- Unfinished deliveries by handler, envelope version and policy version: waiting, held and leased counts and the oldest
+-- enqueue time, then the numbers of held rows, leased rows and held flows scanned. Loose index scans find every waiting
+-- route and held flow. The cap applies to each route, to held rows and to leased rows. Leases last at most an hour, so
+-- the index scan stops there.
+-- $1 cap $2 limit on routes and on flows
 WITH RECURSIVE
 route (route) AS (
   (SELECT route FROM {schema}.delivery_state WHERE disposition = 0 AND hold = 0 ORDER BY route LIMIT 1)
@@ -140,10 +142,7 @@ GROUP BY d.handler, d.envelope_version, policy
 ORDER BY d.handler COLLATE "C", d.envelope_version, policy
 
 -- name: envelopes (sqlite)
--- Live deliveries by handler, envelope version and policy version: waiting, held and leased ones, when the oldest was
--- accepted; then how many held ones, leased ones and held flows were looked at. Every route that waits is found, by the
--- index, and every flow that is held; of each route, and of each list, no more rows are read than the cap.
--- ?1 cap ?2 most routes, flows
+-- See the PostgreSQL version. ?1 cap ?2 limit on routes and on flows
 WITH RECURSIVE
 route (route) AS (
   SELECT min(route) FROM delivery_state INDEXED BY delivery_state_ready WHERE disposition = 0 AND hold = 0

@@ -1,6 +1,6 @@
-"""What a fleet did lately: service by tenant and how fair it was, contention for gates, and how much of them is used.
+"""Recent worker statistics: throughput and fairness by tenant, lock contention and limit utilisation.
 
-Workers write their figures minute by minute. Everything is bounded.
+Workers store these statistics per minute. Every query is bounded.
 """
 
 from __future__ import annotations
@@ -23,36 +23,36 @@ from redrive.ledger.tx import Tx
 
 _TENANTS: Final = 20_000
 _JUDGED: Final = 500
-"""Waiting tenants whose gates are looked up."""
+"""Maximum number of waiting tenants that are checked for throttling."""
 
 
 @dataclass(frozen=True, slots=True)
 class TenantFigure(Record):
-    """What one tenant was given in the window. Dwell is the time from due to reserved."""
+    """One tenant's throughput and queue wait time (dwell) in the window. The wait runs from due time to claim."""
 
     tenant: str
     weight: int
     served: int
     per_second: float
     dwell_us: int
-    """On average."""
+    """Mean queue wait time in microseconds."""
     dwell_max_us: int
 
 
 @dataclass(frozen=True, slots=True)
 class GateFigure(Record):
-    """How much of a limit is in use."""
+    """The utilisation of one scope's rate limit and concurrency limit."""
 
     kind: str
     name: str
     rate: str | None
     tokens: int | None
-    """Attempts that may start now, of ``burst``."""
+    """Number of attempts that the rate limit allows to start now, at most ``burst``."""
     burst: int | None
     per_second: float | None
-    """Attempts started, over the window: of everything, and of tenants."""
+    """Attempts started per second in the window. Measured only for the global scope and for tenants."""
     rate_used: float | None
-    """The share of the rate that those are. None: not measured there; ``tokens`` says how it stands now."""
+    """``per_second`` as a fraction of the rate limit. None if it is not measured; use ``tokens`` instead."""
     concurrency: int | None
     in_use: int
     places_used: float | None
@@ -60,41 +60,45 @@ class GateFigure(Record):
 
 @dataclass(frozen=True, slots=True)
 class Figures(Record):
-    """What the fleet did in a window."""
+    """Statistics of all workers over a time window."""
 
     now_at: int
     since_at: int
     window_us: int
     tenants: tuple[TenantFigure, ...]
-    """Those served, by how long they waited, the longest first."""
+    """The tenants served in the window, longest mean queue wait first."""
     jain: float | None
-    """Jain's index of served / weight over the tenants that had work: those served, and those that waited for the
-    whole of the last minute and got nothing though no gate kept them back. None: there were none."""
+    """Jain's fairness index of attempts per unit of weight, or None if no tenant had work.
+
+    It covers the tenants that were served, and those that waited a full minute without being served or throttled.
+    """
     jain_waiting: float | None
-    """The same over the tenants that have something due now that no gate keeps back: only among those is less served
-    less than was wanted. None: fewer than two."""
+    """Jain's fairness index over tenants with due, unthrottled work, or None if there are fewer than two.
+
+    Only for these tenants does lower throughput mean unmet demand.
+    """
     waiting_tenants: int
     kept_back_tenants: int
-    """Tenants whose next delivery a gate keeps back."""
+    """Number of tenants whose next delivery is throttled, blocked or paused."""
     served: int
     dwell_us: int | None
     dwell_max_us: int | None
     claims: int
     empty_share: float | None
-    """The share of claims that brought nothing."""
+    """Fraction of claims that returned no work."""
     lock_wait_us: float | None
-    """How long a claim waited for gates that other claims held, on average."""
+    """Mean microseconds that a claim waited for other claims' locks on limit scopes."""
     attempts: int
     attempt_us: int | None
     workers: int
     slots: int
     slots_used: float | None
-    """The share of the slots' time that was busy, of the workers that there were and for as long as they were there."""
+    """Fraction of worker slot time that was busy, counting each worker only while it was running."""
     gates: tuple[GateFigure, ...]
 
 
 def figures(tx: Tx, now: int, window_us: int = WINDOW_US) -> Figures:
-    """What the fleet did in the last ``window_us`` microseconds, to whole minutes at its beginning."""
+    """Return statistics for the last ``window_us`` microseconds. The start is rounded down to a whole minute."""
     steady(tx)
     since = now - window_us
     since -= since % MINUTE
@@ -138,7 +142,7 @@ def figures(tx: Tx, now: int, window_us: int = WINDOW_US) -> Figures:
 
 
 def _waiting_tenants(tx: Tx, now: int, given: Mapping[str, float], *, gated: bool) -> tuple[list[float], int, int]:
-    """What each tenant was given that waits and may go; how many of them starve; how many a gate keeps back."""
+    """Return each unthrottled waiting tenant's weighted attempts, and the numbers of starved and throttled tenants."""
     by_share = {share_of(name): amount for name, amount in given.items()}
     firsts: dict[int, tuple[int, int]] = {}
     for (route,) in tx.rows(sql("routes_waiting"), (ROUTES,)):

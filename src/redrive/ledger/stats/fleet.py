@@ -1,4 +1,4 @@
-"""What whoever runs a fleet asks: is anything due, who works, and which decoders are still needed."""
+"""Queries for scaling and deployment: due work, running workers, and the payload versions still in use."""
 
 from __future__ import annotations
 
@@ -16,98 +16,96 @@ from redrive.ledger.tables import schedules
 from redrive.ledger.tx import Tx
 
 DUE_CAP: Final = 100_000
-"""Due work is counted up to here."""
+"""Maximum number of due deliveries counted."""
 ENVELOPE_CAP: Final = 10_000
-"""Live deliveries of one route, and held and leased ones in all, are looked at up to here."""
+"""Maximum number of waiting deliveries scanned per route. Also caps the held and leased totals."""
 _ROUTES: Final = 1000
 _WORKERS: Final = 1000
 SILENT_US: Final = 90_000_000
-"""A worker beats every 30 seconds at the latest: three beats that did not come."""
+"""Time without a heartbeat after which a worker is marked silent: three intervals of at most 30 seconds."""
 LISTED_US: Final = 86_400_000_000
-"""A worker that never said that it stopped is listed for a day after it was last seen."""
+"""How long a worker that did not shut down cleanly stays listed after its last heartbeat."""
 
 Route = tuple[str, int]
 
 
 @dataclass(frozen=True, slots=True)
 class DueView(Record):
-    """How much a fleet has to do now, for whoever decides how many workers there should be."""
+    """The amount of work that is due now, for autoscaling."""
 
     now_at: int
-    """Ledger time."""
+    """Current time by the ledger's clock, in microseconds UTC."""
     due: Count
-    """Waiting, not held, their time has come, and no closed gate keeps them back; whichever handler they are for."""
+    """Number of deliveries, across all handlers, that are due and not held, paused, blocked or rate limited."""
     oldest_due_us: int | None
-    """How long the oldest of them has been due."""
+    """Microseconds since the oldest delivery counted in ``due`` became due."""
     next_due_at: int | None
-    """When there is more to do: the next delivery that is not due yet will be, a schedule is due, or the first gate
-    opens that keeps work back; None when nothing waits for a later time."""
+    """Next time at which a delivery or schedule becomes due or a blocked scope reopens. None if there is none."""
     next_due_us: int | None
-    """How long until then."""
+    """Microseconds until ``next_due_at``."""
     kept_back: Count
-    """Due too, but behind a pause, a block, an open breaker or a used-up rate: no worker can start it now."""
+    """Number of due deliveries that cannot start because of a pause, block, open circuit breaker or rate limit."""
     leased: int
-    """Being attempted, by any worker."""
+    """Number of deliveries that workers are currently attempting."""
     expired_leases: int
-    """Of those, the ones whose worker is gone: any worker ends them, and needs to run for that."""
+    """Number of leased deliveries whose lease has expired. A worker must be running to reclaim them."""
 
 
 @dataclass(frozen=True, slots=True)
 class ListedWorker(Record):
-    """A worker that has not said that it stopped."""
+    """A worker that has not reported a shutdown."""
 
     name: str
     host: str
     pid: int
     version: str
     routes: tuple[Route, ...]
-    """(handler, envelope version) that it executes."""
+    """The (handler, envelope version) pairs that the worker can run."""
     started_at: int
     seen_at: int
     leases: int
     stale: bool
-    """Not seen for two minutes: it is gone, or cannot reach the ledger. What it holds is another worker's soon."""
+    """Whether the last heartbeat is over two minutes old. Other workers will soon take over this worker's leases."""
     silent: bool
-    """Not seen for 90 seconds, three of the longest intervals between heartbeats."""
+    """Whether the last heartbeat is over 90 seconds old, which is three times the longest heartbeat interval."""
     app_version: str | None = None
-    """What its application calls the version that runs."""
+    """The application version that the worker reported, if any."""
 
 
 @dataclass(frozen=True, slots=True)
 class EnvelopeView(Record):
-    """Live deliveries of one handler, envelope version and policy version; or a decoder that none needs now."""
+    """Counts of unfinished deliveries with the same handler, envelope (payload) version and policy version."""
 
     handler: str
     envelope_version: int
     policy_version: str | None
-    """None: a live worker decodes this envelope version, and no live delivery has it."""
+    """The retry policy version. None if a worker supports this envelope version but no unfinished delivery uses it."""
     waiting: Count
     leased: Count
     held: Count
-    """Waiting for somebody to release them."""
+    """Number of deliveries on hold."""
     oldest_at: int | None
-    """When the oldest of those counted was accepted."""
+    """Enqueue time of the oldest counted delivery."""
     workers: int
-    """How many live workers decode it; 0: nobody does."""
+    """Number of live workers that can decode this envelope version."""
     worker_versions: tuple[str, ...]
-    """The releases of redrive that those run."""
+    """The redrive versions of the workers that can decode this envelope version."""
 
 
 @dataclass(frozen=True, slots=True)
 class Envelopes(Record):
-    """Which decoders live deliveries need."""
+    """The envelope (payload) versions that unfinished deliveries use and that workers support."""
 
     now_at: int
     items: tuple[EnvelopeView, ...]
     complete: bool
-    """Every live delivery's (handler, envelope version) is listed. False: there were more of them, more
-    held flows or more leased deliveries than are looked at."""
+    """Whether every (handler, envelope version) pair in use is listed. False if a scan limit was reached."""
 
 
 def due(tx: Tx, now: int) -> DueView:
-    """What is due. Its cost grows with what is due, up to the cap, and not with what waits.
+    """Count the due deliveries. The cost grows with their number, up to the cap, but not with future deliveries.
 
-    One statement; where gates are closed and something is due, a few more, which walk from flow to flow.
+    If some scopes are blocked, a few extra statements scan the flows to separate out the blocked deliveries.
     """
     steady(tx)
     now = ledger_now(tx, now)
@@ -131,7 +129,7 @@ def due(tx: Tx, now: int) -> DueView:
 
 
 def due_elsewhere(tx: Tx, now: int, routes: Iterable[Route]) -> Count:
-    """How much is due that none of ``routes`` covers."""
+    """Count the due deliveries that belong to none of ``routes``."""
     steady(tx)
     now = ledger_now(tx, now)
     own = {route_of(*route) for route in routes}
@@ -145,7 +143,7 @@ def due_elsewhere(tx: Tx, now: int, routes: Iterable[Route]) -> Count:
 
 
 def kept_back(tx: Tx, now: int, routes: Iterable[Route]) -> tuple[Count, int | None]:
-    """How much of what is due for ``routes`` closed gates keep back, and when the first of it may go on."""
+    """Count the due deliveries of ``routes`` that are throttled or blocked, and return when the first can start."""
     steady(tx)
     now = ledger_now(tx, now)
     closed = gated_work.closed_gates(tx, now)
@@ -157,7 +155,7 @@ def kept_back(tx: Tx, now: int, routes: Iterable[Route]) -> tuple[Count, int | N
 
 
 def workers(tx: Tx, now: int) -> tuple[ListedWorker, ...]:
-    """Who works, newest first; those gone without a word are marked, and listed for a day."""
+    """List workers, newest first. Workers that vanished without shutting down stay listed as stale for a day."""
     steady(tx)
     now = ledger_now(tx, now)
     return tuple(
@@ -181,10 +179,10 @@ def workers(tx: Tx, now: int) -> tuple[ListedWorker, ...]:
 
 
 def envelopes(tx: Tx, now: int) -> Envelopes:
-    """Live deliveries by envelope version, handler and policy version, with who decodes them, in one statement.
+    """Count unfinished deliveries by handler, envelope version and policy version, with the workers that can run them.
 
-    Counts with ``more`` are lower bounds: of a route with very many deliveries the first in the order of claims are
-    looked at, and a policy that only others have is not listed. The routes are, all of them, while ``complete``.
+    Counts with ``more`` are lower bounds. For a large route, only the first deliveries in claim order are scanned, so
+    some policy versions may be missing. If ``complete`` is true, every route is listed.
     """
     steady(tx)
     now = ledger_now(tx, now)

@@ -1,4 +1,4 @@
-"""What metrics show of the ledger as it stands: by indexes on live work, and with a bound on each count."""
+"""Current ledger values for metrics, read from indexes of unfinished work with a cap on each count."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ from redrive.ledger.tables import schedules, stuck
 from redrive.ledger.tx import Tx
 
 CAPS: Final = {"sqlite": 1_000_000, "postgres": 100_000}
-"""Live work and dead letters are counted up to here. PostgreSQL estimates how many more there are."""
+"""Maximum exact count of unfinished deliveries and dead letters. Above it, PostgreSQL uses planner estimates."""
 STOPPED: Final = 100
-"""Paused, and disabled, destinations that are named."""
+"""Maximum number of paused destinations, and of disabled destinations, that are reported by name."""
 _TENANTS: Final = 1000
 _REDRIVES: Final = 100
 
 
 class Stopped(NamedTuple):
-    """A destination that nothing is sent to, since somebody or something stopped it."""
+    """A paused or disabled destination."""
 
     tenant: str
     destination: str
@@ -38,7 +38,7 @@ class Stopped(NamedTuple):
 
 
 class Release(NamedTuple):
-    """A redrive on its way."""
+    """A replay in progress."""
 
     state: State
     progress: Progress
@@ -46,37 +46,37 @@ class Release(NamedTuple):
 
 
 class Gauges(NamedTuple):
-    """The ledger at one moment."""
+    """A snapshot of the ledger's metrics."""
 
     now_at: int
     environment: str
     schema_version: int
     due: DueView
     live: int
-    """Waiting and leased."""
+    """Number of waiting and leased deliveries."""
     held: int
     dead_letters: int
     oldest_dead_us: int
-    """How long ago the oldest open dead letter died; 0: there is none."""
+    """Age of the oldest open dead letter in microseconds, or 0 if there is none."""
     workers: tuple[int, ...]
-    """The slots of each live one."""
+    """Number of slots of each live worker."""
     stopped: tuple[Stopped, ...]
     pauses: dict[str, int]
-    """Those in force, by what they stand over: ``all``, ``handler``, ``destination``, ``tenant``, ``credential``."""
+    """Number of active pauses by scope kind: ``all``, ``handler``, ``destination``, ``tenant`` or ``credential``."""
     releases: tuple[Release, ...]
     jain: float | None
-    """Jain's index of what tenants were given since the minute before this one, by their weights. None: nothing."""
+    """Jain's fairness index of weighted tenant throughput since the start of the previous minute. None if idle."""
     scheduled_until: int
-    """All due times of schedules up to then are decided."""
+    """Time up to which the scheduler has processed every schedule."""
     decisions: dict[str, int]
-    """What became of enqueues, since the ledger was made."""
+    """Total enqueues by result since the ledger was created."""
     deaths: int
-    """How many deliveries died since."""
+    """Total number of dead letters created."""
     stuck_handlers: tuple[tuple[str, int], ...] = ()
 
 
 def read(tx: Tx, estimate: int) -> Gauges:
-    """Look at the ledger. A few milliseconds where little is live; it never grows with finished work."""
+    """Read the gauges. Takes a few milliseconds with a small backlog, regardless of the amount of finished work."""
     now = ledger_now(tx, estimate)
     due = fleet.due(tx, now)
     steady(tx, sort=False)
@@ -131,19 +131,22 @@ def _jain(tx: Tx, now: int) -> float | None:
 
 
 def _scheduled_until(tx: Tx, now: int, *, working: bool) -> int:
-    """A schedule that no live worker has, while others live, was taken out of the application."""
+    """Return the time up to which schedules are processed, ignoring those removed from the application.
+
+    A schedule counts as removed if workers are running but none of them defines it.
+    """
     late = [one for one in schedules.every(tx, now) if one.next_at < now - (LONGEST_WAIT if one.busy else 0)]
     return min([now, *(one.next_at for one in late if one.live or (not working and _is_missed(tx, one)))])
 
 
 def _is_missed(tx: Tx, one: schedules.Standing) -> bool:
-    """Whether a schedule is to run though no worker lives: nobody paused it or took it out of the application."""
+    """Return whether a schedule without a worker should still run, because it is neither paused nor removed."""
     return one.paused_at is None and schedules.left_out_until(tx, one) is None
 
 
 def _decisions(tx: Tx) -> dict[str, int]:
     counts: dict[str, int] = dict(tx.rows(sql("rejections")))
     decided = {what: counts.pop(REPEAT + what, 0) for what in ("duplicate", "conflict")}
-    counts.pop(OVER_CEILING, None)  # those were accepted
+    counts.pop(OVER_CEILING, None)  # these were accepted, not rejected
     created = tx.rows(sql("metrics_created"))[0][0]
     return {"created": created, **decided, "rejected": sum(counts.values())}

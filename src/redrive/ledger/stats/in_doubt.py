@@ -1,4 +1,4 @@
-"""What waits and may have taken effect already: it is sent again as soon as nothing keeps it back."""
+"""Find waiting deliveries that may already have taken effect and will be sent again once unblocked."""
 
 from __future__ import annotations
 
@@ -21,16 +21,14 @@ from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
 LOOKED: Final = 3_000
-"""Deliveries of which it is looked at what their attempts showed."""
+"""Maximum number of deliveries whose attempts are examined."""
 SEARCHED: Final = 50_000
-"""Where more than that wait after an attempt: so many are searched for those that bear the mark of a doubt, or were
-answered with a 5xx.
-"""
+"""Number of deliveries scanned for the ``ambiguous`` flag or a 5xx status if there are more than :data:`LOOKED`."""
 _LAST: Final = 2**63 - 1
 
 
 class Flows(NamedTuple):
-    """The flows of one route from one to another, as claims have them in their order."""
+    """An inclusive range of one route's flows, in the order of the claim index."""
 
     route: int
     first_share: int = 0
@@ -42,8 +40,9 @@ class Flows(NamedTuple):
 def flows(
     tx: Tx, *, tenant: str | None = None, destination: str | None = None, handler: str | None = None
 ) -> list[Flows] | None:
-    """Those of a tenant, a registered destination or a handler; None is any. None for a destination of a handler's own:
-    that is no part of a flow's place in line.
+    """Return the flow ranges of a tenant, webhook destination or handler. A filter of None matches everything.
+
+    Returns None for a job destination, because its flows do not form a known index range.
     """
     share = (0, _LAST) if tenant is None else (identity.share_of(tenant),) * 2
     if destination is not None:
@@ -68,11 +67,13 @@ def _towards(tenant: str, destination: str) -> Iterator[Flows]:
 
 
 def tried(tx: Tx, chosen: Sequence[Flows], holds: Hold | None = Hold.OPERATOR) -> tuple[list[int], bool]:
-    """What waits in these flows after an attempt, by its seqs, but for what is held by ``holds`` or more; and whether
-    there may be more. Of very many, those that bear the mark of a doubt, or were answered with a 5xx: the mark alone is
-    not enough, since an attempt that was recorded late leaves none, and neither does an answer 500.
+    """Return the seqs of previously attempted deliveries waiting in these flows, and whether there may be more.
 
-    Claims have an index in which retries stand apart from new work: so it costs the same however much of that waits.
+    Deliveries with a hold value of ``holds`` or higher are excluded. If there are too many, only those with the
+    ``ambiguous`` flag or a 5xx status are returned. The flag alone is not sufficient, because neither a late outcome
+    nor a 500 response sets it.
+
+    The claim index separates retries from first attempts, so a backlog of new work adds no cost.
     """
     steady(tx)
     most = len(Hold) if holds is None else int(holds)
@@ -92,13 +93,14 @@ def tried(tx: Tx, chosen: Sequence[Flows], holds: Hold | None = Hold.OPERATOR) -
 
 
 def in_doubt(tx: Tx, seqs: Sequence[int]) -> list[int]:
-    """Of deliveries, those that may have taken effect."""
+    """Return the seqs of the given deliveries whose outcome is ambiguous."""
     return [seq for seq, (_, verdict) in verdicts(tx, seqs).items() if verdict is Verdict.IN_DOUBT]
 
 
 def behind(tx: Tx, gate: Gate) -> Count | None:
-    """How many of those that wait behind a gate may have taken effect, but for those that an operator holds. None: that
-    is not known.
+    """Count a scope's waiting deliveries that may have taken effect, excluding those held by an operator.
+
+    Returns None if the count cannot be determined.
     """
     others = False
     if gate.kind is GateKind.CREDENTIAL:

@@ -1,7 +1,7 @@
-"""What is live of a handler, destination or tenant, and the load on a gate against the most that can be served there.
+"""Backlog, load and maximum throughput of a handler, destination or tenant.
 
-Read from indexes on live work and from what workers report. Everything is bounded: a count with ``more`` is a lower
-bound.
+The values come from indexes of unfinished work and from worker reports. Every query is bounded, and a count with
+``more`` is a lower bound.
 """
 
 from __future__ import annotations
@@ -28,23 +28,23 @@ from redrive.ledger.statements import sql, steady
 from redrive.ledger.tx import Tx
 
 WINDOW_US: Final = 300_000_000
-"""How far back loads are measured."""
+"""Default period over which load is measured."""
 LOOKED: Final = 10_000
-"""Live deliveries, or the newest ones of one tenant or destination, that one look goes through."""
+"""Maximum number of deliveries that one backlog query scans."""
 ARRIVALS: Final = 10_000
-"""Accepted deliveries that one look at a gate counts."""
+"""Maximum number of enqueued deliveries counted when measuring a scope's arrival rate."""
 _SHORTER_US: Final = (60_000_000, 10_000_000, 1_000_000)
 _APART_US: Final = 10_000_000
-"""How far transactions that run side by side put keys and times out of step."""
+"""Allowance for seq order and timestamp order diverging under concurrent transactions."""
 _ENDED: Final = 2_000
 ROUTES: Final = 1_000
 WORKERS: Final = 1_000
 _LIMITED: Final = 50
-"""Limited gates whose load ``status`` measures."""
+"""Maximum number of limited scopes that ``status`` checks for overload."""
 
 
 class What(enum.IntEnum):
-    """How live work stands, as the statements ``why_...`` number it."""
+    """The condition of an unfinished delivery, numbered as in the ``why_...`` statements."""
 
     RUNNING = 0
     LOST = 1
@@ -57,15 +57,15 @@ class What(enum.IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Some(Record):
-    """Live deliveries that stand alike."""
+    """A group of unfinished deliveries in the same condition."""
 
     count: Count
     at: int
-    """Since when the first of them runs or is due, or from when it will be."""
+    """Earliest start time (if running) or due time in the group."""
     seq: int
 
     def plus(self, other: Some) -> Some:
-        """Both."""
+        """Merge two groups."""
         first = min(self, other, key=lambda some: (some.at, some.seq))
         count = Count(self.count.count + other.count.count, self.count.more or other.count.more)
         return Some(count, first.at, first.seq)
@@ -76,63 +76,65 @@ Live = dict[What, Some]
 
 @dataclass(frozen=True, slots=True)
 class Load(Record):
-    """The load on a gate and the most that can be served there, in attempts a second."""
+    """A limit scope's offered load and maximum throughput, in attempts per second."""
 
     kind: str
     name: str
     whose: str
-    """What people call the gate."""
+    """Display name of the scope."""
     workers: int
-    """Live ones that execute its work."""
+    """Number of live workers that can run the scope's deliveries."""
     slots: int
-    """W: how many attempts they make at once."""
+    """Total number of attempts that the workers can run concurrently (W)."""
     attempt_us: int | None
-    """S: how long an attempt takes on average. None: none has ended lately."""
+    """Mean attempt duration in microseconds (S), or None if no attempt finished recently."""
     rate: str | None
-    """R: the tightest rate over the work, and whose it is."""
+    """The lowest applicable rate limit (R). ``rate_of`` names its scope."""
     rate_of: str | None
     concurrency: int | None
     concurrency_of: str | None
     permit_at: str | None
-    """The gate of the limit that bounds it, as options of ``redrive limit set``; None: no limit does."""
+    """The ``redrive limit set`` options for the scope whose limit caps throughput, or None if no limit does."""
     admit_at: str | None
-    """Where a ceiling on what may wait helps, in the same way: at the gate; of everything at its busiest handler.
-    None: it is not needed."""
+    """The ``redrive limit set`` options for the scope where a queue depth limit would help, if overloaded.
+
+    This is the measured scope itself, or the busiest handler for the global scope.
+    """
     per_second: float | None
-    """min(R, W / S): the ceiling. None: not known."""
+    """Maximum throughput in attempts per second, min(R, W / S), or None if unknown."""
     bound: str
-    """What keeps it from being more: ``rate``, ``concurrency``, ``slots``, ``no_worker`` or ``unknown``."""
+    """The bottleneck: ``rate``, ``concurrency``, ``slots``, ``no_worker`` or ``unknown``."""
     window_us: int
     arrivals_per_second: float
-    """Deliveries accepted, over the window."""
+    """Deliveries enqueued per second in the window."""
     attempts_each: float
-    """E[k]: attempts that a delivery takes, by those that ended lately."""
+    """Mean number of attempts per recently finished delivery."""
     offered_per_second: float
     waiting: Count
-    """Due and not running."""
+    """Number of deliveries that are due and not running."""
     drain_us: int | None
-    """Until what waits is done at this load. None: never, or, where ``per_second`` is None, not known."""
+    """Estimated microseconds to clear the backlog. None if it never clears at this load or throughput is unknown."""
     over: bool
-    """The load stays above the ceiling: over the window, and in its last minute too."""
+    """Whether the load exceeds maximum throughput both over the window and in the last minute."""
 
 
 def closed(view: GateView, now: int) -> bool:
-    """Whether nothing may start at a gate now."""
+    """Return whether a scope currently prevents new attempts from starting."""
     tried = view.breaker_until_at is not None and view.breaker_until_at > now
     return view.paused or view.blocked_until_at is not None or tried or view.tokens == 0 or view.full
 
 
-# --- what is live ------------------------------------------------------------------------------------
+# --- backlog -----------------------------------------------------------------------------------------
 
 
 def live(
     tx: Tx, now: int, *, handler: str | None = None, destination: str | None = None, tenant: str | None = None
 ) -> Live:
-    """What of a handler, destination or tenant is live, by how it stands; None is any.
+    """Group the unfinished deliveries of a handler, destination or tenant by condition. None matches everything.
 
-    Of a tenant it is exact while that has no more than :data:`LOOKED` live, whatever others have; else while no more
-    are live in all. Beyond, the newest of a destination are looked at, and what is due there of a tenant is counted
-    where it stands in line.
+    For a tenant, counts are exact up to :data:`LOOKED` unfinished deliveries of that tenant. Otherwise they are exact
+    up to that many in the whole ledger. Above that, a destination's newest deliveries are sampled and, if the tenant is
+    given, its due deliveries are counted in the claim index.
     """
     if tenant is not None and destination is None:
         return together(live_by_destination(tx, now, tenant, handler).values())
@@ -151,13 +153,15 @@ def live(
 
 
 def routes(tx: Tx) -> list[int]:
-    """Those that have something waiting, in line or out of it."""
+    """Return all routes with waiting deliveries, including held and scheduled ones."""
     return sorted({row[0] for name in ("routes_waiting", "routes_aside") for row in tx.rows(sql(name), (ROUTES,))})
 
 
 def live_by_destination(tx: Tx, now: int, tenant: str, handler: str | None = None) -> dict[str, Live]:
-    """What is live of a tenant, by where it goes. How much others have bears on none of it, but that on PostgreSQL long
-    leases may be missed where ages of more than :data:`LOOKED` end before them.
+    """Group a tenant's unfinished deliveries by destination and condition.
+
+    Other tenants' backlogs do not affect the result, with one exception: PostgreSQL can miss a long lease if more than
+    :data:`LOOKED` deliveries have a deadline before it expires.
     """
     steady(tx)
     found: dict[str, Live] = {}
@@ -168,7 +172,7 @@ def live_by_destination(tx: Tx, now: int, tenant: str, handler: str | None = Non
 
 
 def together(parts: Iterable[Live]) -> Live:
-    """All of it."""
+    """Merge several backlog summaries."""
     found: Live = {}
     for part in parts:
         for what, some in part.items():
@@ -177,7 +181,7 @@ def together(parts: Iterable[Live]) -> Live:
 
 
 def _in_line(tx: Tx, now: int, tenant: str, destination: str) -> Some | None:
-    """What is due of a tenant's flows to one destination, counted in line."""
+    """Count a tenant's due deliveries for one destination, using the claim index."""
     share, total, first = share_of(tenant), 0, (0, 0)
     for (route,) in tx.rows(sql("routes_waiting"), (ROUTES,)):
         handler, version = tx.rows(sql("route_name"), (route,))[0]
@@ -190,11 +194,11 @@ def _in_line(tx: Tx, now: int, tenant: str, destination: str) -> Some | None:
     return Some(Count(total, True), *first) if total else None
 
 
-# --- load and ceiling --------------------------------------------------------------------------------
+# --- load and maximum throughput ---------------------------------------------------------------------
 
 
 class Meter:
-    """Measures loads in one transaction; what several have in common is read once."""
+    """Load measurement for several scopes in one transaction. Shared inputs are read once."""
 
     def __init__(self, tx: Tx, now: int, window_us: int = WINDOW_US) -> None:
         self.tx, self.now, self.window_us = tx, now, window_us
@@ -212,14 +216,14 @@ class Meter:
         self._lows: dict[int, int] = {}
 
     def _low(self, since: int) -> int:
-        """A seq before which next to nothing was accepted since: keys and ledger time grow together."""
+        """Return an approximate lower bound on the seqs enqueued after ``since``. Seqs increase with ledger time."""
         if since not in self._lows:
             low, top = self.tx.rows(sql("figures_span"))[0]
             self._lows[since] = 0 if low is None else self._first_at(since - _APART_US, low, top + 1)
         return self._lows[since]
 
     def _first_at(self, instant: int, lower: int, upper: int) -> int:
-        """The lowest seq from ``lower`` to ``upper`` that was accepted at ``instant`` or later."""
+        """Binary-search for the lowest seq from ``lower`` to ``upper`` that was enqueued at ``instant`` or later."""
         while lower < upper:
             middle = (lower + upper) // 2
             seq, at = self.tx.rows(sql("figures_from"), (middle,))[0]
@@ -230,9 +234,9 @@ class Meter:
         return lower
 
     def arrivals(self, gate: Gate, window_us: int) -> float:
-        """How many deliveries a second were accepted that pass a gate, over the window.
+        """Return the deliveries enqueued per second in a scope.
 
-        Of more than :data:`ARRIVALS`, over as much of its end as has fewer.
+        If the window contains more than :data:`ARRIVALS` deliveries, a shorter, more recent window is used.
         """
         spans = [window_us, *(shorter for shorter in _SHORTER_US if shorter < window_us)]
         for lasted in spans:
@@ -242,7 +246,7 @@ class Meter:
         return matched * 1e6 / lasted
 
     def _accepted(self, gate: Gate, since: int) -> tuple[int, int]:
-        """Of the newest deliveries, those that pass a gate, and how many were looked at for that."""
+        """Return the number of recent deliveries in a scope, and the number scanned to find them."""
         low = self._low(since)
         if gate.kind is GateKind.DESTINATION:
             found = self.tx.rows(sql("figures_arrivals_destination"), (low, since, gate.name, ARRIVALS))
@@ -254,11 +258,11 @@ class Meter:
         return found[0][0], found[0][-1]
 
     def load(self, gate: Gate, waiting: Count | None = None) -> Load:
-        """The load on a gate against its ceiling. ``waiting`` is looked up where it is not given."""
+        """Compare a scope's load with its maximum throughput. ``waiting`` is queried if it is not given."""
         over, handler = self.over(gate)
         serving = [slots for handlers, slots in self.fleet if handler is None or handler in handlers]
         slots, attempt_us = sum(serving), self.attempt_us
-        if serving and not slots:  # of releases that do not say
+        if serving and not slots:  # older releases do not report their slots
             slots, attempt_us = len(serving), None
         rate_at, rate = _tightest_rate([self.gates[one] for one in over if one in self.gates])
         held = [self.gates[one] for one in over if one in self.gates and self.gates[one].concurrency is not None]
@@ -300,7 +304,7 @@ class Meter:
 
     @cached_property
     def _busiest(self) -> Gate:
-        """The handler that most of what is due is for."""
+        """The handler with the most due deliveries."""
         most, found = -1, Gate(GateKind.HANDLER, WEBHOOK)
         for (route,) in self.tx.rows(sql("routes_waiting"), (ROUTES,)):
             due = sum(self.tx.rows(sql("route_due"), (route, rank, self.now, LOOKED))[0][0] for rank in range(4))
@@ -309,7 +313,7 @@ class Meter:
         return found
 
     def over(self, gate: Gate) -> tuple[Sequence[Gate], str | None]:
-        """The gates that all work of this one passes, and the handler of that work where it is known."""
+        """Return the scopes that apply to all of this scope's deliveries, and their handler if it is known."""
         everything = Gate(GateKind.ALL)
         if gate.kind is GateKind.HANDLER:
             return (everything, gate), gate.name
@@ -320,7 +324,7 @@ class Meter:
         return ((everything,) if gate == everything else (everything, gate)), None
 
     def waiting(self, *gates: Gate) -> Count:
-        """How much is due that passes all of these gates, of different kinds."""
+        """Count the due deliveries that belong to all the given scopes, which must be of different kinds."""
         found = live(
             self.tx, self.now, **{gate.kind.label: gate.name for gate in gates if gate.kind is not GateKind.ALL}
         )
@@ -335,7 +339,7 @@ def _tightest_rate(over: Sequence[GateView]) -> tuple[Gate | None, Rate | None]:
 
 
 def overloads(tx: Tx, now: int, due: Count) -> tuple[Load, ...]:
-    """The gates whose load stays above their ceiling; ``due`` is what is due in all."""
+    """Return the scopes under sustained overload. ``due`` is the total number of due deliveries."""
     if not due.count:
         return ()
     meter = Meter(tx, now)
@@ -344,7 +348,7 @@ def overloads(tx: Tx, now: int, due: Count) -> tuple[Load, ...]:
 
 
 def limited_overloads(meter: Meter) -> list[Load]:
-    """Those of gates with a limit."""
+    """Return the overloaded handlers, destinations and tenants that have a rate or concurrency limit."""
     found = []
     limited = [
         view.gate

@@ -1,4 +1,4 @@
-"""The ledger in one look, at any size: live work by its indexes, finished work by capped counts."""
+"""The ledger summary for ``redrive status``. Indexes and capped counts keep it cheap at any size."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ from redrive.ledger.tables import stuck
 from redrive.ledger.tx import Tx
 
 CAP: Final = 100_000
-"""Finished work, and each list of work that waits, is counted up to here."""
+"""Cap on the counts of finished deliveries and of each group of waiting deliveries."""
 LIVE_CAP: Final = 1_000_000
-"""Live work is counted up to here: an index's own entries, at some 50 million a second."""
+"""Cap on the count of unfinished deliveries. It is an index-only scan of about 50 million entries a second."""
 _MANY: Final = 1000
 _DISABLED: Final = 100
 _CLOSED: Final = 20
 
 
 def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
-    """What the ledger holds and who works on it.
+    """Summarize the ledger's deliveries and workers.
 
-    ``now`` is an estimate of ledger time and ``host_now`` this host's clock (read here when None), in microseconds
-    UTC. A count with ``more`` is a lower bound. A few milliseconds where little is live; it never grows with the
-    number of finished deliveries.
+    ``now`` is an estimate of ledger time and ``host_now`` is the host's time (default: now), both in microseconds UTC.
+    A count with ``more`` is a lower bound. The cost is a few milliseconds with a small backlog and does not grow with
+    the number of finished deliveries.
     """
     steady(tx, sort=False)
     environment, created_at, stored, schema, accepted = tx.rows(sql("status_ledger"), (CAP + 1,))[0]
@@ -76,7 +76,7 @@ def status(tx: Tx, now: int, host_now: int | None = None) -> StatusView:
 
 
 def _closed(tx: Tx, now: int) -> list[GateView]:
-    """The gates that are blocked now, or whose breaker is not closed. A gate has a row only while one is needed."""
+    """Return the scopes that are blocked or whose circuit breaker is not closed. Only restricted scopes have rows."""
     return [
         view
         for view in gates.every(tx, now)
@@ -114,7 +114,7 @@ def _workers(tx: Tx, now: int) -> tuple[WorkerView, ...]:
 
 
 def _waiting(tx: Tx, now: int, workers: tuple[WorkerView, ...]) -> tuple[Count, int | None, tuple[Unclaimed, ...]]:
-    """Due work, since when the oldest is due, and what waits for a worker that is not there. Held work is neither."""
+    """Return the due count, the oldest due time, and the routes without a worker. Held deliveries are excluded."""
     known = {route for worker in workers for route in worker.routes}
     total, oldest = 0, None
     unclaimed = []
@@ -134,10 +134,10 @@ def _waiting(tx: Tx, now: int, workers: tuple[WorkerView, ...]) -> tuple[Count, 
 
 
 def _dispositions(tx: Tx, leased: int) -> tuple[dict[str, Count], Count, Count]:
-    """Counts by disposition, of held deliveries, and of those that somebody holds.
+    """Return the counts by state, the number of held deliveries, and the number held by an operator.
 
-    Live ones and dead ones have indexes. The rest is counted among the newest deliveries: exactly, while there
-    are no more than the cap; else as a lower bound.
+    Unfinished and dead deliveries are counted through indexes. Other states are counted among the newest :data:`CAP`
+    deliveries, so they are lower bounds on a larger ledger.
     """
     newest: dict[int, int] = {}
     held = singly = looked = 0
@@ -157,7 +157,7 @@ def _dispositions(tx: Tx, leased: int) -> tuple[dict[str, Count], Count, Count]:
     counts[Disposition.LEASED.label] = Count(leased)
     _, letters, redriven = tx.rows(sql("count_dead_letters"), (LIVE_CAP + 1,))[0]
     if letters <= LIVE_CAP:
-        # One for each dead delivery, and those of deliveries that were brought back.
+        # Each dead delivery has exactly one dead letter that has not been replayed.
         counts[Disposition.DEAD.label] = Count(letters - redriven)
     exact = live <= LIVE_CAP and ready <= LIVE_CAP
     return counts, Count(live - leased - ready) if exact else Count(held, True), Count(singly, True)

@@ -1,7 +1,7 @@
-"""Of what is due, what may start and what closed gates keep back.
+"""Split due deliveries into those that can start and those that are throttled, blocked or paused.
 
-All deliveries of a flow have the same gates over them: so flows are judged, and then counted, by the index that claims
-walk. Where nothing is closed nothing is looked at.
+All deliveries in a flow have the same limit scopes, so each flow is classified once and then counted through the claim
+index. Callers skip this if no scope is blocked.
 """
 
 from __future__ import annotations
@@ -19,26 +19,26 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 FLOWS: Final = 10_000
-"""Flows, and deliveries out of line, that one look judges. What there is beyond counts as due: a worker finds out."""
+"""Maximum number of flows, and of deliveries outside the claim index, to classify. The rest count as startable."""
 SOON_US: Final = 1_000_000
-"""What opens sooner keeps nothing back: a worker, and a burst too, waits for it."""
+"""A scope that reopens within this time does not count as blocked, because even a burst worker waits for it."""
 
 
 @dataclass(frozen=True, slots=True)
 class DueWork:
-    """What is due, in two."""
+    """Due deliveries, split into startable (``free``) and blocked (``gated``)."""
 
     free: Count
-    """What may start now, as far as gates go."""
+    """Number of due deliveries that no limit scope blocks."""
     free_since: int | None
-    """Since when the oldest of those counted is due."""
+    """Due time of the oldest delivery counted in ``free``."""
     gated: Count
     opens_at: int | None
-    """When the first of what is kept back may go on; None: nobody knows, somebody has to resume it."""
+    """Earliest time at which a blocked delivery can start. None if all of them are paused indefinitely."""
 
 
 def closed_gates(tx: Tx, now: int) -> dict[Gate, int]:
-    """The gates through which nothing passes soon, and until when. A concurrency is none: places come free."""
+    """Map each blocked scope to the time it reopens. Concurrency limits are excluded, since slots free up any time."""
     found = {view.gate: _until(view) for view in gates.every(tx, now)}
     return {gate: until for gate, until in found.items() if until > now + SOON_US}
 
@@ -52,9 +52,9 @@ def _until(view: GateView) -> int:
 def due_work(
     tx: Tx, now: int, closed: Mapping[Gate, int], cap: int, mine: Callable[[int], bool] = lambda route: True
 ) -> DueWork:
-    """What is due of the routes that are ``mine``, each part counted up to ``cap``.
+    """Count the startable and blocked due deliveries of routes that satisfy ``mine``, each up to ``cap``.
 
-    ``closed`` is from :func:`closed_gates`.
+    ``closed`` is the result of :func:`closed_gates`.
     """
     flows = tx.rows(sql("due_flows"), (now, FLOWS + 1))
     aside = tx.rows(sql("due_aside"), (now, FLOWS + 1))
@@ -100,7 +100,7 @@ class _Part:
 def _closed_until(
     closed: Mapping[Gate, int], handler: str, destination: str, tenant: str, credential: str | None
 ) -> int:
-    """When the last of the gates over such work opens; 0: none is closed."""
+    """Return the time at which all of a delivery's scopes will be open, or 0 if none is blocked."""
     return max(
         closed.get(Gate(GateKind.ALL), 0),
         closed.get(Gate(GateKind.HANDLER, handler), 0),

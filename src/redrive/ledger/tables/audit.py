@@ -1,7 +1,7 @@
-"""The audit chain: what people and the engine did to the ledger as a whole.
+"""The audit log: a hash chain of administrative actions by operators and by redrive itself.
 
-Each row's digest is SHA-256 over the digest before it and the row's canonical JSON, so that a row changed,
-removed or put in later breaks the chain from there on. Triggers refuse UPDATE and DELETE.
+Each row's digest is the SHA-256 of the previous digest and the row's canonical JSON, so editing, removing or inserting
+a row breaks the chain. Triggers reject UPDATE and DELETE.
 """
 
 from __future__ import annotations
@@ -19,37 +19,37 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 GENESIS: Final = bytes(32)
-"""The digest before the first row's."""
+"""The initial digest that the first row chains to."""
 
 CLOCK_REPAIRED: Final = "clock.repaired"
 """The audit action of a clock repair; ``before`` and ``after`` are microseconds UTC."""
 
 CLOCK: Final = "clock"
-"""The target of that action, by which an index finds it."""
+"""The audit target of a clock repair, used to find repairs through an index."""
 
 
 @dataclass(frozen=True, slots=True)
 class AuditEntry(Record):
-    """One entry, as it is stored. ``before`` and ``after`` are a word or JSON."""
+    """One audit log entry. ``before`` and ``after`` hold the changed value, as a single word or JSON."""
 
     entry: int
-    """1, 2, 3, ... without a gap."""
+    """Entry number, starting at 1 with no gaps."""
     at: int
     actor: str
     role: str | None
     source: str | None
-    """``cli``, ``api``, ``console`` or ``library``; None where redrive itself or a plain name decided."""
+    """Interface used: ``cli``, ``api``, ``console`` or ``library``. None for redrive itself or a plain string actor."""
     action: str
     target: str
     reason: str | None
     before: str | None
     after: str | None
     digest: str
-    """Hexadecimal."""
+    """The entry's SHA-256 digest in the hash chain, in hexadecimal."""
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
-        """From the columns in the order of the fields."""
+        """Build the entry from a row whose columns are in field order."""
         values: list[Any] = [*row[:-1], bytes(row[-1]).hex()]
         return cls(*values)
 
@@ -66,9 +66,9 @@ def audit_digest(
     role: str | None = None,
     source: str | None = None,
 ) -> bytes:
-    """The 32-byte digest of one row, over the digest before it.
+    """Compute a row's 32-byte digest, chained to ``prev``.
 
-    ``role`` and ``source`` are part of it only where they are set: chains from before there were any go on.
+    ``role`` and ``source`` are included only if set, so entries that predate those columns remain valid.
     """
     row = {
         "at": at,
@@ -93,15 +93,15 @@ def append_audit(
     before: str | None = None,
     after: str | None = None,
 ) -> bytes:
-    """Append one row in the caller's write transaction; returns its digest.
+    """Append an audit entry in the caller's write transaction and return its digest.
 
-    An :class:`~redrive.domain.actor.Actor` puts its role and source on record too. ``before`` and ``after`` are text
-    (JSON where they are more than a word), without secrets or payloads. Raises
-    :class:`~redrive.errors.InvalidInput` for an unprintable actor, action or target, or a bad reason.
+    If ``actor`` is an :class:`~redrive.domain.actor.Actor`, its role and source are recorded too. ``before`` and
+    ``after`` are a single word or JSON, and must not contain secrets or payloads. Raises
+    :class:`~redrive.errors.InvalidInput` for an unprintable actor, action or target, or an invalid reason.
     """
     check_label(actor, "actor")
     check_label(action, "action")
-    check_label(target, "target", max_length=2 * MAX_NAME)  # a name, and what it is the name of
+    check_label(target, "target", max_length=2 * MAX_NAME)  # a kind followed by a name
     if reason is not None:
         check_reason(reason)
     tx.rows(sql("audit_lock"))

@@ -1,8 +1,7 @@
-"""Counters that only grow, of what workers did: for metrics. Each function is a part of one transaction.
+"""Monotonic counters of worker activity, for metrics. All functions run in the caller's transaction.
 
-They are kept by handler and destination, for the first :data:`PLACES` pairs that come; what comes later is counted as
-``other``, so that a ledger with a million destinations has no more counters than one with a hundred. A pair that had no
-attempt for :data:`KEPT_US` gives its place to another.
+To bound cardinality, only the first :data:`PLACES` (handler, destination) pairs get a slot with their own counters.
+Later pairs are counted as ``other``. A pair loses its slot after :data:`KEPT_US` without an attempt.
 """
 
 from __future__ import annotations
@@ -24,32 +23,32 @@ from redrive.ledger.tx import Tx
 PLACES: Final = 100
 OTHER: Final = "other"
 KEPT_US: Final = 8 * DAY
-"""What is done once a week keeps its place."""
+"""Idle time after which a pair's counters are deleted. Long enough to keep those of weekly jobs."""
 SHARDS: Final = 8
-"""Workers that report at the same time mostly add to rows of their own."""
+"""Rows per counter, to reduce lock contention between workers."""
 _MARK: Final = Counted.RECEIVER_DUPLICATES
 _ATTEMPT_BUCKETS: Final = bucket_names(ATTEMPT_S)
 _COMPLETION_BUCKETS: Final = bucket_names(COMPLETION_S)
 _COMPLETION_US: Final = microseconds(COMPLETION_S)
 _Key = tuple[str, str, str, str]
-"""What is counted, of which handler and destination, and the outcome or bucket."""
+"""A counter key: (metric, handler, destination, outcome or histogram bucket)."""
 
 
 class Total(NamedTuple):
-    """One counter as it stands: ``work_counters``, in its order."""
+    """A counter's current value: a row of the ``work_counters`` statement."""
 
     counted: str
     handler: str
     tenant: str
-    """Whose destination it is, where that is registered."""
+    """Tenant that owns the destination, if it is a registered webhook destination."""
     destination: str
-    """As people call it."""
+    """Display name of the destination."""
     detail: str
     total: int
 
 
 def add(tx: Tx, now: int, worker: int, report: WorkerReport) -> None:
-    """Add what a worker reports."""
+    """Add a worker's report to the counters."""
     if not report.ends:
         return
     places = _places(tx, {(end.handler, end.destination) for end in report.ends})
@@ -58,7 +57,7 @@ def add(tx: Tx, now: int, worker: int, report: WorkerReport) -> None:
         handler, destination, is_new = places[end.handler, end.destination]
         sums[Counted.ATTEMPTS, handler, destination, f"{end.outcome} {end.category}"] += end.attempts
         if is_new or end.duplicates:
-            # The mark of a place: each has this counter, from 0 on.
+            # This counter marks the slot as used, so it is written even when it is 0.
             sums[Counted.RECEIVER_DUPLICATES, handler, destination, ""] += end.duplicates
         sums[Counted.DURATION, handler, destination, SUM] += end.duration_us
         if end.category == Category.WORKER_LOST:
@@ -70,19 +69,19 @@ def add(tx: Tx, now: int, worker: int, report: WorkerReport) -> None:
     for handler, version, left in report.succeeded:
         age, total = policy_of(tx, version).max_age, 0
         buckets = [0] * len(_COMPLETION_BUCKETS)
-        for left_us in left:  # one for each success: nothing that can be done once belongs here
+        for left_us in left:  # runs once per successful delivery, so keep it minimal
             took = age - left_us if left_us < age else 0
             buckets[bisect_left(_COMPLETION_US, took)] += 1
             total += took
         for name, count in (*zip(_COMPLETION_BUCKETS, buckets, strict=True), (SUM, total)):
             sums[Counted.COMPLETION, handlers[handler], "", name] += count
-    # In one order, so that no two reports wait for each other.
+    # Sorted to avoid deadlocks between reports.
     rows = [(*key, count) for key, count in sorted(sums.items()) if count or key[0] == _MARK]
     tx.post(sql("work_counter_add"), (json.dumps(rows), worker % SHARDS, now))
 
 
 def _places(tx: Tx, pairs: Iterable[tuple[str, str]]) -> Mapping[tuple[str, str], tuple[str, str, bool]]:
-    """Where to count each (handler, destination), and whether that place is new."""
+    """Map each (handler, destination) pair to its counter slot and whether that slot is new."""
     known = {(handler, destination) for handler, destination in tx.rows(sql("work_counter_places"))}
     taken = {place for place in known if place[1] != OTHER}
     handlers = {handler for handler, _ in known}
@@ -99,11 +98,11 @@ def _places(tx: Tx, pairs: Iterable[tuple[str, str]]) -> Mapping[tuple[str, str]
 
 
 def tidy(tx: Tx, now: int) -> None:
-    """Give up the places of what was not attempted for long."""
+    """Delete the counters of pairs that have been idle for :data:`KEPT_US`."""
     for idle in tx.rows(sql("work_counter_idle"), (now - KEPT_US,)):
         tx.run(sql("work_counter_drop"), idle)
 
 
 def totals(tx: Tx) -> list[Total]:
-    """Every counter."""
+    """Return the current value of every counter."""
     return [Total(*row) for row in tx.rows(sql("work_counters"))]

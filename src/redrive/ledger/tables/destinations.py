@@ -1,7 +1,7 @@
-"""Destinations, their subscriptions and event schemas, as rows. What they mean is the webhooks layer's business.
+"""Storage of webhook destinations, subscriptions and event schemas. The webhooks package interprets the rows.
 
-Every change draws a new random registry number, so that a cached copy is known to be stale, and one taken from a
-transaction that was rolled back is never mistaken for a later one.
+Every change sets a new registry revision, which invalidates cached copies. Revisions are random so that one read in a
+rolled-back transaction cannot be mistaken for a later one.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from redrive.ledger.statements import sql, steady
 from redrive.ledger.tx import Tx
 
 _NEWEST: Final = 5_000
-"""Deliveries among which it is looked for a repeat that the present receiver has reported."""
+"""Number of recent deliveries searched for a duplicate reported by the destination's current URL."""
 
 
 class DestinationRow(NamedTuple):
@@ -35,25 +35,25 @@ class DestinationRow(NamedTuple):
     created_at: int
     updated_at: int
     probe_at: int | None = None
-    """When it is tried again: it was disabled by itself."""
+    """Time of the next trial delivery, if the destination was disabled automatically."""
     probe_seq: int | None = None
-    """The delivery that tries it."""
+    """Seq of the current trial delivery."""
     announced_at: int | None = None
 
 
 def revision(tx: Tx) -> int:
-    """The registry's number: another one after every change."""
+    """Return the registry revision, which changes whenever a destination or event schema does."""
     number: int = tx.rows(sql("registry_revision"))[0][0]
     return number
 
 
 def touch(tx: Tx) -> None:
-    """Say that the registry changed."""
+    """Set a new registry revision to invalidate caches."""
     tx.run(sql("registry_touch"), (secrets.randbits(62),))
 
 
 def insert(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) -> bool:
-    """Add a destination whose deliveries are granted ``policy``; False when the tenant has one of that name."""
+    """Insert a destination with retry policy ``policy``. Return False if the tenant already uses the name."""
     if not tx.run(sql("destination_insert"), row[:11]):
         return False
     _grant(tx, row.destination_id, policy)
@@ -75,12 +75,12 @@ def update(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) 
 
 
 def set_credential(tx: Tx, destination_id: str, credential: str | None) -> None:
-    """Destinations that share a credential scope are blocked together."""
+    """Set a destination's credential scope. Destinations in the same scope are blocked together."""
     tx.run(sql("destination_credential"), (destination_id, credential))
 
 
 def _grant(tx: Tx, destination_id: str, policy: Policy) -> None:
-    """Where the database fans events out by itself, it has to know what each destination grants."""
+    """Store a destination's retry policy on PostgreSQL, which needs it to fan out events in SQL."""
     if tx.dialect == "postgres":
         version = policy.version
         tx.run(sql("policy_insert"), (version, policy.spec()))
@@ -88,29 +88,29 @@ def _grant(tx: Tx, destination_id: str, policy: Policy) -> None:
 
 
 def find(tx: Tx, destination_id: str) -> DestinationRow | None:
-    """A destination by its ID."""
+    """Return the destination with this ID, or None."""
     rows = tx.rows(sql("destination_find"), (destination_id,))
     return DestinationRow._make(rows[0]) if rows else None
 
 
 def find_named(tx: Tx, tenant: str, name: str) -> DestinationRow | None:
-    """A tenant's destination by name."""
+    """Return the tenant's destination with this name, or None."""
     rows = tx.rows(sql("destination_find_named"), (tenant, name))
     return DestinationRow._make(rows[0]) if rows else None
 
 
 def listed(tx: Tx, tenant: str | None) -> list[DestinationRow]:
-    """Every destination, of one tenant or of all, by tenant and name."""
+    """Return the destinations of one tenant, or of all if ``tenant`` is None, ordered by tenant and name."""
     return [DestinationRow._make(row) for row in tx.rows(sql("destination_list"), (tenant,))]
 
 
 def filters_of(tx: Tx, destination_id: str) -> list[str]:
-    """The event-type filters of a destination."""
+    """Return a destination's event type filters."""
     return [row[0] for row in tx.rows(sql("subscription_list"), (destination_id,))]
 
 
 def set_enabled(tx: Tx, destination_id: str, enabled: bool, now: int, why: str | None) -> bool:
-    """Enable or disable a destination; False: somebody has done so already."""
+    """Enable or disable a destination. Return False if it was already in that state."""
     if not tx.run(sql("destination_enable"), (destination_id, int(enabled), None if enabled else now, why, now)):
         return False
     touch(tx)
@@ -120,9 +120,9 @@ def set_enabled(tx: Tx, destination_id: str, enabled: bool, now: int, why: str |
 def hold_waiting(
     tx: Tx, now: int, destination_id: str, after: int, limit: int, *, hold: bool, actor: str, reason: str
 ) -> tuple[int, int]:
-    """Hold, or release, up to ``limit`` waiting deliveries of a destination with a seq beyond ``after``.
+    """Add or remove the hold on up to ``limit`` of a destination's waiting deliveries with a seq above ``after``.
 
-    Returns how many changed and the last seq; fewer than ``limit`` means that none are left.
+    Returns the number changed and the last seq. A number below ``limit`` means that none remain.
     """
     steady(tx, sort=False)
     off, on = int(Hold.NONE), int(Hold.DESTINATION_DISABLED)
@@ -130,7 +130,7 @@ def hold_waiting(
     count, last = len(changed), max((row[0] for row in changed), default=after)
     trying = _trying(tx, destination_id) if hold else None
     if any(row[0] == trying for row in changed):
-        tx.run(sql("hold_one"), (trying, off))  # that one is on its way
+        tx.run(sql("hold_one"), (trying, off))  # the trial delivery must still be sent
         changed = [row for row in changed if row[0] != trying]
     kind = "held" if hold else "released"
     tx.many(
@@ -141,33 +141,33 @@ def hold_waiting(
 
 
 def _trying(tx: Tx, destination_id: str) -> int | None:
-    """The delivery that tries a disabled destination, if one does."""
+    """Return the seq of a disabled destination's trial delivery, if any."""
     found = find(tx, destination_id)
     return None if found is None else found.probe_seq
 
 
 def has_waiting(tx: Tx, destination_id: str) -> bool:
-    """Whether anything waits for a destination and is not held."""
+    """Return whether a destination has waiting deliveries that are not held."""
     steady(tx, sort=False)
     return bool(tx.rows(sql("hold_pending"), (destination_id,))[0][0])
 
 
 def held_destinations(tx: Tx) -> set[str]:
-    """The destinations that work is held for; as cheap as they are few, however much is held."""
+    """Return the destinations with held deliveries. The cost does not depend on the number of deliveries."""
     steady(tx, sort=False)
     return {row[0] for row in tx.rows(sql("hold_destinations"))}
 
 
 def receiver_duplicates(tx: Tx, destination_id: str) -> int:
-    """How many attempts a destination's receiver called duplicates."""
+    """Return the number of attempts that a destination's receiver reported as duplicates."""
     return sum(row[0] for row in tx.rows(sql("receiver_duplicate_find"), (destination_id,)))
 
 
 def recognised(tx: Tx, destination_id: str, since: int) -> int:
-    """How many repeats a destination's receiver has reported: it recognises what it was sent from ``since`` on.
+    """Count the reported duplicates that show the receiver deduplicates deliveries sent from ``since`` on.
 
-    0 where the URL was changed after that, since who is there now may have seen none of it; and where none was reported
-    since it was changed, as far as the newest deliveries tell.
+    Returns 0 if the URL changed after ``since``, because the new receiver may not have seen those deliveries. Also
+    returns 0 if the URL changed earlier and no recent delivery has been reported as a duplicate since then.
     """
     changes = tx.rows(sql("destination_changes"), (destination_id,))
     moved_at = max((at for at, after in changes if "url" in json.loads(after or "{}")), default=None)
@@ -179,20 +179,20 @@ def recognised(tx: Tx, destination_id: str, since: int) -> int:
 
 
 class Tested(NamedTuple):
-    """A test request to a destination."""
+    """The result of a test request to a destination."""
 
     at: int
     works: bool
 
 
 def last_test(tx: Tx, destination_id: str, since: int) -> Tested | None:
-    """The last test of a destination after ``since``; None: there was none."""
+    """Return a destination's latest test result after ``since``, or None."""
     rows = tx.rows(sql("audit_newest"), (destination_id, "destination.tested", since))
     return Tested(rows[0][0], bool(json.loads(rows[0][1] or "{}").get("ok"))) if rows else None
 
 
 def schemas(tx: Tx) -> list[tuple[str, str]]:
-    """Every event type's JSON Schema, as stored."""
+    """Return all stored (event type, JSON Schema) pairs."""
     return [(row[0], row[1]) for row in tx.rows(sql("event_schema_list"))]
 
 

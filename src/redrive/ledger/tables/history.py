@@ -1,4 +1,4 @@
-"""The rows that :mod:`redrive.ledger.integrity.verify` reads, delivery by delivery."""
+"""Row types for a delivery's history, as read by :mod:`redrive.ledger.integrity.verify`."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from typing import Final, NamedTuple
 from redrive.domain.delivery import Hold
 
 BY_OPERATOR: Final = "operator"
-"""The category of ``held`` and ``released`` where somebody means this one delivery; none: its destination's."""
+"""Category of ``held`` and ``released`` entries for an operator's hold. Holds for a disabled destination have none."""
 
 
 def hold_of(category: str | None) -> Hold:
-    """What the entry ``held`` of this category begins."""
+    """Return the hold reason for a ``held`` entry with this category."""
     return Hold.OPERATOR if category == BY_OPERATOR else Hold.DESTINATION_DISABLED
 
 
 class Facts(NamedTuple):
-    """The delivery's own row: accepted, generation 0."""
+    """The immutable ``delivery`` row, which also defines generation 0."""
 
     seq: int
     delivery_id: bytes
@@ -41,7 +41,7 @@ class Facts(NamedTuple):
 
 
 class State(NamedTuple):
-    """The one row that changes."""
+    """The mutable ``delivery_state`` row."""
 
     seq: int
     route: int
@@ -67,7 +67,7 @@ class State(NamedTuple):
 
 
 class Attempt(NamedTuple):
-    """One charged lease that has ended."""
+    """A completed attempt."""
 
     seq: int
     fence: int
@@ -84,7 +84,7 @@ class Attempt(NamedTuple):
 
 
 class Generation(NamedTuple):
-    """One run under one budget; 0 is made from the delivery's own row."""
+    """A series of attempts with its own retry budget. Generation 0 is the original, and each replay adds one."""
 
     seq: int
     generation: int
@@ -97,7 +97,7 @@ class Generation(NamedTuple):
 
 
 class DeadLetter(NamedTuple):
-    """The evidence that one generation ended without success."""
+    """The record of a generation that ended without success."""
 
     seq: int
     generation: int
@@ -117,7 +117,7 @@ class DeadLetter(NamedTuple):
 
 
 class Transition(NamedTuple):
-    """What the other rows do not already say."""
+    """A history entry that no other table records, such as a deferral, hold or cancellation."""
 
     seq: int
     transition: int
@@ -127,11 +127,11 @@ class Transition(NamedTuple):
     fence: int
     category: str | None
     amount: int | None = None
-    """Of ``age_extended``: microseconds."""
+    """The deadline extension in microseconds, for ``age_extended`` entries."""
 
 
 class Finding(NamedTuple):
-    """A rule that does not hold, and how."""
+    """A violated consistency rule and a description of the violation."""
 
     rule: str
     message: str
@@ -139,7 +139,7 @@ class Finding(NamedTuple):
 
 @dataclass(slots=True)
 class Entries:
-    """Everything the ledger says of one delivery."""
+    """All ledger rows for one delivery."""
 
     facts: Facts
     state: State
@@ -148,14 +148,17 @@ class Entries:
     dead: list[DeadLetter] = field(default_factory=list)
     transitions: list[Transition] = field(default_factory=list)
     repeats: list[tuple[int, int, str]] = field(default_factory=list)
-    """(number, at, decided)"""
+    """Repeated enqueues as (number, time, ``duplicate`` or ``conflict``)."""
     totals: tuple[int, int] = (0, 0)
-    """(duplicates, conflicts)"""
+    """Total numbers of duplicate and conflicting enqueues."""
     racing: bool = False
-    """Whether producers list repeats without waiting for one another: then more than the bound may be listed."""
+    """Whether producers record repeated enqueues concurrently, in which case ``repeats`` can exceed its cap."""
 
     def deadline(self, grant: Generation, fence: int | None = None, at: int = 0) -> int:
-        """A generation's deadline; or as it stood when a fence was given out, or under that fence at a time."""
+        """Return a generation's deadline, including extensions.
+
+        With ``fence``, include only extensions made before that lease, or under its fencing token up to time ``at``.
+        """
         given = (
             max(t.amount or 0, 0)
             for t in self.transitions
@@ -168,15 +171,15 @@ class Entries:
 
 @dataclass(frozen=True, slots=True)
 class Times:
-    """Ledger time, and how often it was set back by hand (from, to)."""
+    """Current ledger time and the manual clock repairs, as (old time, new time) pairs."""
 
     now: int
     repairs: Sequence[tuple[int, int]] = ()
 
     def backwards(self, earlier: int, later: int) -> bool:
-        """Whether ``later`` lies before ``earlier`` and no repair of the clock explains it."""
+        """Return whether ``later`` precedes ``earlier`` and no clock repair explains it."""
         return later < earlier and not any(to <= later and earlier <= was for was, to in self.repairs)
 
     def future(self, at: int) -> bool:
-        """Whether ``at`` has not come yet and no repair of the clock explains it."""
+        """Return whether ``at`` is in the future and no clock repair explains it."""
         return at > self.now and not any(to <= at <= was for was, to in self.repairs)

@@ -1,6 +1,4 @@
-"""Policies by version. A process reads each once, even if it opens several ledgers: a version is a hash of the policy,
-so that it means the same on all of them.
-"""
+"""Process-wide cache of retry policies. A version is a hash of the policy, so all ledgers can share the cache."""
 
 from __future__ import annotations
 
@@ -15,18 +13,18 @@ _known: Final[dict[int, Policy]] = {}
 
 
 def known(version: int) -> Policy | None:
-    """A policy that this process has read before."""
+    """Return the cached policy with this version, or None."""
     return _known.get(version)
 
 
 def policy_of(tx: Tx, version: int) -> Policy:
-    """The policy of a version. Raises :class:`LedgerCorrupt` where the ledger does not have it."""
+    """Return the policy with this version. Raises :class:`LedgerCorrupt` if it is missing from the ledger."""
     policy = _known.get(version)
     if policy is None:
         rows = tx.rows(sql("policy_find"), (version,))
         if not rows:
             raise LedgerCorrupt(f"policy {version} is not on the ledger")
         policy = Policy.from_spec(rows[0][0])
-        if policy.version == version:  # what somebody has changed on this ledger holds for no other
+        if policy.version == version:  # never cache a modified row, which would affect other ledgers
             _known[version] = policy
     return policy

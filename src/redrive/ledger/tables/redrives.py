@@ -1,4 +1,4 @@
-"""Redrives as rows: one plan of dead letters, who asked for it and approved it, and how far its release is."""
+"""Storage of replays: the planned dead letters, the author and approver, and the progress."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ HIGHEST: Final = 2**63 - 1
 
 @dataclass(frozen=True, slots=True)
 class RedriveView(Record):
-    """One redrive as it stands."""
+    """The current state of a dead-letter replay. Timestamps are in microseconds UTC."""
 
     number: int
     id: str
@@ -32,43 +32,43 @@ class RedriveView(Record):
     author: str
     reason: str
     selection: dict[str, Any]
-    """What was asked for."""
+    """The filters that selected the dead letters."""
     shown: dict[str, Any]
-    """The counts, what is left out and why, and the evidence, as they were when it was planned."""
+    """The preview at planning time: counts, exclusions with their reasons, and pre-flight checks."""
     digest: str
-    """Of the items: an approval is good for exactly these."""
+    """Hash of the planned items. An approval is valid only for exactly these items."""
     selected: int
     attempts: int
     canary: int
     halt_percent: int
     rate: Rate
-    """As planned: it never goes faster."""
+    """The planned rate, which the replay never exceeds."""
     needs_approval: bool
     approver: str | None
     approved_at: int | None
     approved_why: str | None
     started_at: int | None
     pace: Rate
-    """How fast it goes now."""
+    """The rate at which the replay currently releases deliveries."""
     full_ns: int
-    """When its rate's bucket is full again, in nanoseconds."""
+    """Time at which the replay's token bucket will be full again, in nanoseconds."""
     reached: int
-    """The dead letter after which the release goes on."""
+    """Cursor: the replay continues after the dead letter with this number."""
     released: int
     skipped: int
     delivered: int
     failed: int
     decided_at: int | None
-    """The last decision about it, which has rejected, halted, resumed or ended it: when, by whom and why."""
+    """Time at which the replay was last rejected, halted, resumed or ended. See ``decided_by`` and ``decided_why``."""
     decided_by: str | None
     decided_why: str | None
     ended_at: int | None
     resumed_from: tuple[int, int, int]
-    """Of what went out before it was resumed last: how many were released, delivered, and failed again."""
+    """The (released, delivered, failed) counts of the items released before the last resume."""
 
     @classmethod
     def from_row(cls, row: Row) -> Self:
-        """From the columns of ``redrive_list``, in their order."""
+        """Build the record from a row of the ``redrive_list`` statement."""
         (number, text_id, state, created_at, expires_at, author, reason, selection, shown, digest, *rest) = row
         (selected, attempts, canary, halt_percent, rate, _, second_person, approver, *rest) = rest
         (approved_at, approved_why, started_at, pace, _, full_ns, reached, *rest) = rest
@@ -110,26 +110,27 @@ class RedriveView(Record):
 
     @property
     def progress(self) -> Progress:
-        """How far it is."""
+        """The numbers of selected, released, skipped, delivered and failed items."""
         return Progress(self.selected, self.released, self.skipped, self.delivered, self.failed)
 
     @property
     def awaits_approval(self) -> bool:
-        """Whether somebody else has to approve it before anything goes out."""
+        """Whether a second person must still approve the plan before it can be released."""
         return self.state is State.PLANNED and self.needs_approval and self.approver is None
 
     def may_resume(self, now: int) -> bool:
-        """Whether it is halted and may go on: an approval ends with its plan's time. Statements that ask for
-        ``second_person`` say the same.
+        """Return whether the replay is halted and can be resumed at ``now``.
+
+        An approval expires with its plan. SQL statements that read ``second_person`` apply the same rule.
         """
         return self.state is State.HALTED and (not self.needs_approval or now < self.expires_at)
 
     def standing(self, now: int) -> State:
-        """Where it stands at a time: a plan that nobody released in time has expired, though nobody wrote that down."""
+        """Return the state at ``now``. An unreleased plan past ``expires_at`` is expired, whatever state is stored."""
         return State.EXPIRED if self.state is State.PLANNED and now >= self.expires_at else self.state
 
     def as_dict(self) -> dict[str, Any]:
-        """The record as JSON takes it, without what only a release needs."""
+        """Return the replay as a JSON-serializable dictionary, without internal bookkeeping fields."""
         shown = Record.as_dict(self)
         for name in ("number", "full_ns", "reached", "resumed_from"):
             del shown[name]
@@ -147,18 +148,18 @@ class RedriveView(Record):
 
 
 def listed(tx: Tx, redrive_id: str | None = None, before: int | None = None, limit: int = 1) -> list[RedriveView]:
-    """Redrives, newest first; or the one of an ID."""
+    """Return replays, newest first, or only the one with ``redrive_id``."""
     rows = tx.rows(sql("redrive_list"), (redrive_id, HIGHEST if before is None else before, limit))
     return [RedriveView.from_row(row) for row in rows]
 
 
 def found(tx: Tx, redrive_id: str) -> RedriveView:
-    """One redrive. Raises :class:`NotFound`."""
+    """Return a replay by ID. Raises :class:`NotFound` if it does not exist."""
     return _one(listed(tx, _check_id(redrive_id)), redrive_id)
 
 
 def locked(tx: Tx, redrive_id: str) -> RedriveView:
-    """One redrive, which nobody else changes until the transaction ends. Raises :class:`NotFound`."""
+    """Return a replay and lock it until the transaction ends. Raises :class:`NotFound` if it does not exist."""
     return _one(
         [RedriveView.from_row(row) for row in tx.rows(sql("redrive_lock"), (_check_id(redrive_id),))], redrive_id
     )
@@ -170,7 +171,7 @@ def _check_id(redrive_id: str) -> str:
 
 
 def missing(redrive_id: str) -> NotFound:
-    """What is raised for a redrive that is not there, or not for whoever asks."""
+    """Build the error for a replay that does not exist or that the caller may not see."""
     return NotFound(f"no redrive {redrive_id}", param="id", hint="redrive plan list shows what there is")
 
 
@@ -181,7 +182,7 @@ def _one(views: list[RedriveView], redrive_id: str) -> RedriveView:
 
 
 class LetterStanding(NamedTuple):
-    """Where a dead letter and its delivery stand: ``redrive_standing``, in its order."""
+    """The state of a dead letter and its delivery: a row of the ``redrive_standing`` statement."""
 
     letter: int
     seq: int
@@ -196,31 +197,31 @@ class LetterStanding(NamedTuple):
 
 
 def standing(tx: Tx, letters: Collection[int]) -> list[LetterStanding]:
-    """Where dead letters and their deliveries stand, but for those that retention has taken."""
+    """Return the state of these dead letters and their deliveries, omitting purged ones."""
     return [LetterStanding._make(row) for row in tx.rows(sql("redrive_standing"), (int_array(tx, letters),))]
 
 
 def lock_letters(tx: Tx, letters: Collection[int]) -> list[LetterStanding]:
-    """Lock the deliveries of these dead letters until the transaction ends, then read where both stand."""
+    """Lock the deliveries of these dead letters until the transaction ends, then return their state."""
     tx.rows(sql("letters_lock"), (int_array(tx, letters),))
     return standing(tx, letters)
 
 
 class PlannedItem(NamedTuple):
-    """One dead letter of a plan: ``redrive_planned_items``, in its order."""
+    """One dead letter in a replay plan: a row of the ``redrive_planned_items`` statement."""
 
     letter: int
     seq: int
     in_doubt: int
     state: str
     delivery_id: bytes | None
-    """None, like ``generation``: retention has taken the delivery."""
+    """None if the delivery has been purged."""
     generation: int | None
-    """The one that died."""
+    """The generation that was dead-lettered, or None if the delivery has been purged."""
 
 
 def planned_items(tx: Tx, redrive: int, page: int) -> Iterator[list[PlannedItem]]:
-    """What was planned, in order, in pages of so many."""
+    """Yield a plan's items in order, ``page`` items at a time."""
     after = 0
     while rows := tx.rows(sql("redrive_planned_items"), (redrive, after, page)):
         items = [PlannedItem._make(row) for row in rows]
@@ -229,7 +230,7 @@ def planned_items(tx: Tx, redrive: int, page: int) -> Iterator[list[PlannedItem]
 
 
 class Unstarted(NamedTuple):
-    """A delivery that a redrive released and of which no attempt has ended: ``redrive_unbegun``, in its order."""
+    """A replayed delivery without a completed attempt: a row of the ``redrive_unbegun`` statement."""
 
     letter: int
     seq: int
@@ -237,32 +238,32 @@ class Unstarted(NamedTuple):
     fence: int
     hold: int
     disposition: int
-    """Whether it waits, or a worker has leased it for its first attempt."""
+    """Either waiting, or leased for the first attempt."""
 
 
 def unstarted(tx: Tx, redrive: int) -> list[Unstarted]:
-    """Every such delivery of a redrive, in the order of dead letters."""
+    """Return a replay's released deliveries that have no completed attempt, in dead letter order."""
     return [Unstarted._make(row) for row in tx.rows(sql("redrive_unbegun"), (redrive,))]
 
 
 def others(tx: Tx, now: int, redrive: int, seqs: Iterable[int]) -> list[Row]:
-    """Which of these deliveries another redrive is to bring back, too: seq, that redrive's number and state."""
+    """Return (seq, replay number, replay state) for each of these deliveries that is also in another replay."""
     return tx.rows(sql("redrive_others"), (int_array(tx, seqs), now, redrive))
 
 
 class Settled(NamedTuple):
-    """What a look at the items under way has found."""
+    """A replay's updated progress after checking its in-flight items."""
 
     progress: Progress
     resumed_from: tuple[int, int, int]
-    """As :attr:`RedriveView.resumed_from`."""
+    """See :attr:`RedriveView.resumed_from`."""
     reached: int
-    """After which dead letter the release goes on: what was given back has yet to go."""
+    """The replay's cursor, moved back before any withdrawn items so that they are released again."""
     looked: int
 
 
 def settle(tx: Tx, now: int, redrive: RedriveView, limit: int) -> Settled:
-    """Write down what became of items that were under way, ``limit`` at most."""
+    """Record the results of up to ``limit`` in-flight items that have finished."""
     if not redrive.progress.under_way:
         return Settled(redrive.progress, redrive.resumed_from, redrive.reached, 0)
     ends = [
@@ -270,7 +271,7 @@ def settle(tx: Tx, now: int, redrive: RedriveView, limit: int) -> Settled:
     ]
     if len(ends) < limit:
         taken = tx.rows(sql("redrive_taken"), (redrive.number, limit - len(ends)))
-        ends += [(letter, out_at, ("skipped", "purged")) for letter, out_at in taken]  # how it ended went with it
+        ends += [(letter, out_at, ("skipped", "purged")) for letter, out_at in taken]  # the result was purged too
     found: dict[tuple[str, str | None], list[int]] = {}
     counts, earlier = Counter[str](), Counter[str]()
     for letter, out_at, end in ends:
@@ -298,11 +299,11 @@ def settle(tx: Tx, now: int, redrive: RedriveView, limit: int) -> Settled:
 
 
 def _end(disposition: int, category: str | None, given_back: str | None) -> tuple[str, str | None]:
-    """An item's state, and why, by a row of ``redrive_ended``."""
+    """Derive an item's state and reason from a row of ``redrive_ended``."""
     if category is not None:
         return "failed", category
     if disposition in (Disposition.DELIVERED, Disposition.NO_OP):
         return "delivered", None
     if disposition != Disposition.DEAD:
-        return "skipped", Disposition(disposition).label  # somebody has cancelled it
+        return "skipped", Disposition(disposition).label  # cancelled
     return ("to_go", None) if given_back is None else ("skipped", "expired")

@@ -1,9 +1,11 @@
 """Ledger retention rules and progress. :mod:`redrive.ledger.maintenance.purge` deletes the rows.
 
-A delivery goes when its disposition's time has passed since its last entry (attempt, transition, dead letter), and
-never under an open dead letter. An event's payload goes with the event's last delivery; events that went to nobody go
-as ``delivered`` ones do, and not within a day. What is left, the delivery ID or event ID with the payload's hash, keeps
-duplicates out for ``identity`` after that; then it is forgotten, and the same key is new work.
+A finished delivery is deleted when the period for its state has passed since its last attempt, transition or dead
+letter, unless it has an open dead letter. An event's payload is deleted with its last delivery. Events without
+deliveries use the ``delivered`` period, with a minimum of one day.
+
+A tombstone with the ID and payload hash keeps deduplicating for the ``identity`` period. After that, the same
+idempotency key creates a new delivery.
 """
 
 from __future__ import annotations
@@ -22,21 +24,28 @@ from redrive.ledger.tx import Tx
 
 FOREVER: Final = "forever"
 IDENTITY: Final = 365 * DAY
-"""How long a tombstone stays where nothing is said, in microseconds; longer where deliveries are kept longer."""
+"""Default tombstone retention in microseconds. It is raised to match any longer delivery retention period."""
 SHORTEST: Final = HOUR
-"""No lease lasts longer: by then nobody still reports what came of an attempt."""
+"""Minimum retention period. It equals the longest lease, so no worker is still due to report an outcome."""
 ENDED: Final = (Disposition.DELIVERED, Disposition.NO_OP, Disposition.DEAD, Disposition.CANCELLED)
-"""The ends that there are, in the order that statements name them."""
+"""The final states, in the order of the SQL statements' parameters."""
 
 _UNITS: Final = (("d", DAY), ("h", HOUR), ("m", HOUR // 60), ("s", 1_000_000), ("ms", 1000), ("us", 1))
 
 
 @dataclass(frozen=True, slots=True)
 class RetentionRules(Record):
-    """How long finished deliveries are kept, by disposition, in microseconds; None is for ever, and the default.
+    """Retention periods for finished deliveries, in microseconds. None keeps them forever.
 
-    ``dead`` ones are kept, whatever is said, until their dead letters are closed. ``identity`` is how long a tombstone
-    keeps duplicates out after that, and no shorter than the others. Raises :class:`ConfigError`.
+    Attributes:
+        delivered: Period for successful deliveries. Defaults to None.
+        no_op: Period for deliveries that had nothing to do. Defaults to None.
+        dead: Period for dead-lettered deliveries. Open dead letters are always kept. Defaults to None.
+        cancelled: Period for cancelled deliveries. Defaults to None.
+        identity: How long a deleted delivery's idempotency key is remembered. Defaults to 365 days.
+
+    Raises:
+        ConfigError: A period is under one hour, or ``identity`` is shorter than another period.
     """
 
     delivered: int | None = None
@@ -59,7 +68,15 @@ class RetentionRules(Record):
 
     @classmethod
     def parse(cls, raw: RetentionRules | Mapping[str, Any] | str) -> Self:
-        """Rules as settings say them: a table of lengths of time, or ``delivered=90d, no_op=7d``; or ``forever``."""
+        """Parse the ``retention`` setting.
+
+        Args:
+            raw: A mapping of rule names to durations, or text such as ``delivered=90d, no_op=7d``. A duration can also
+                be ``forever``.
+
+        Raises:
+            ConfigError: A rule name or duration is invalid.
+        """
         if isinstance(raw, cls):
             return raw
         told = isinstance(raw, Mapping)
@@ -84,22 +101,22 @@ class RetentionRules(Record):
         return cls(**given)
 
     def items(self) -> Iterator[tuple[str, int | None]]:
-        """(name, microseconds) of each rule."""
+        """Return each rule as a (name, microseconds) pair."""
         return ((each.name, getattr(self, each.name)) for each in fields(self))
 
     def of(self, disposition: Disposition) -> int | None:
-        """How long deliveries with this end are kept."""
+        """Return the retention period in microseconds for a final state, or None for forever."""
         kept: int | None = getattr(self, disposition.label)
         return kept
 
     @property
     def longest(self) -> int:
-        """The longest that any delivery is kept and then taken."""
+        """The longest finite delivery retention period in microseconds, or 0 if there is none."""
         return max(self._kept, default=0)
 
     @property
     def shortest(self) -> int | None:
-        """The shortest that any delivery is kept; None where all are kept for ever."""
+        """The shortest delivery retention period in microseconds, or None if all deliveries are kept forever."""
         return min(self._kept, default=None)
 
     @property
@@ -108,7 +125,7 @@ class RetentionRules(Record):
 
     @property
     def window(self) -> str:
-        """The deduplication window that these rules imply, for people."""
+        """A description of the deduplication window that results from these rules."""
         if self.shortest is None:
             return "a key that was ever enqueued stays known"
         if self.identity is None:
@@ -122,30 +139,33 @@ class RetentionRules(Record):
 
 
 def _text(us: int) -> str:
-    """A length of time as :func:`duration_us` reads it back, in the largest unit that says it exactly."""
+    """Format a duration for :func:`duration_us`, in the largest unit that represents it exactly."""
     unit, size = next((unit, size) for unit, size in _UNITS if us % size == 0)
     return f"{us // size}{unit}"
 
 
 @dataclass(frozen=True, slots=True)
 class Purged(Record):
-    """What a run took, or (``dry_run``) would take; then events are not told, but those that are to be forgotten."""
+    """The numbers of deliveries (by state), event payloads and tombstones that a purge deleted.
+
+    With ``dry_run``, these are the numbers that would be deleted, except that ``events`` is not counted.
+    """
 
     delivered: int = 0
     no_op: int = 0
     dead: int = 0
     cancelled: int = 0
     events: int = 0
-    """Events that lost their payload."""
+    """Number of event payloads deleted."""
     identities_forgotten: int = 0
     events_forgotten: int = 0
     more: bool = False
-    """It stopped at its limit, or was told to."""
+    """Whether the purge reached its limit or was stopped, so that expired rows may remain."""
     dry_run: bool = False
 
     @property
     def deliveries(self) -> int:
-        """Deliveries of every disposition."""
+        """Total number of deliveries deleted."""
         return self.delivered + self.no_op + self.dead + self.cancelled
 
     @property
@@ -156,17 +176,17 @@ class Purged(Record):
 
 @dataclass(frozen=True, slots=True)
 class RetentionView(Record):
-    """How far retention has come."""
+    """The progress of ledger retention."""
 
     oldest_at: int | None
-    """When the oldest delivery that is left was accepted."""
+    """Enqueue time of the oldest remaining delivery."""
     ran_at: int | None
-    """When a worker last began a run by itself."""
+    """Start time of the last automatic purge."""
     purged: int
-    """Deliveries that were ever taken."""
+    """Total number of deliveries purged so far."""
 
 
 def view(tx: Tx) -> RetentionView:
-    """How far retention has come; cheap at any size."""
+    """Return the progress of ledger retention. Cheap at any ledger size."""
     ran_at, _, purged, _, _, oldest_at = tx.rows(sql("retention_state"))[0]
     return RetentionView(oldest_at, ran_at or None, purged)

@@ -1,4 +1,4 @@
-"""When a schedule is due, as its row says it."""
+"""Parsing of the schedule timings stored in the ledger."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from redrive.errors import InvalidInput
 
 
 def read_timing(text: str) -> Timing:
-    """A timing as the ledger has it: ``30 2 * * 1 Europe/Berlin``, ``every 15m``.
+    """Parse a stored timing such as ``30 2 * * 1 Europe/Berlin`` or ``every 15m``.
 
-    Raises :class:`InvalidInput`: another release may have written it, or a host that knows more time zones.
+    Raises :class:`InvalidInput` if it uses another release's syntax or a time zone that this host lacks.
     """
     if text.startswith("every "):
         return Every(duration_us(text.removeprefix("every "), "every"))
@@ -22,12 +22,12 @@ def read_timing(text: str) -> Timing:
 
 
 def time_zone(name: str) -> tzinfo:
-    """Raises :class:`InvalidInput` for one that this host does not know."""
+    """Look up a time zone by name. Raises :class:`InvalidInput` if this host does not have it."""
     if name == "UTC":
         return UTC
     try:
         return ZoneInfo(name)
-    except (ValueError, OSError, LookupError):  # also for what is a path, or no zone's file
+    except (ValueError, OSError, LookupError):  # also covers paths and files that are not zone data
         raise InvalidInput(
             f"there is no time zone {name!r}", param="timezone", hint="for example Europe/Berlin"
         ) from None
