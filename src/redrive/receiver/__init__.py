@@ -1,4 +1,4 @@
-"""For whoever receives webhooks: verify a request, and act on each message once.
+"""Verify incoming webhooks and process each message once.
 
 ::
 
@@ -9,7 +9,7 @@
         if inbox.first(connection, message.id):
             book(connection, message.json())
 
-It works with every sender of Standard Webhooks, and needs no ledger. SQLAlchemy is loaded with ``Inbox``.
+Works with any Standard Webhooks sender and needs no ledger. SQLAlchemy is imported only when you use ``Inbox``.
 """
 
 from __future__ import annotations

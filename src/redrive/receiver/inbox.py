@@ -1,7 +1,7 @@
-"""The inbox: which messages were acted on, remembered in the transaction that acts on them.
+"""Deduplication of received webhooks, in the same transaction that processes them.
 
-The message's ID is inserted into a table where it is unique. Of two copies that come at once the second therefore waits
-for the first one's transaction: if that commits, the second was seen before; if it rolls back, the second acts.
+Each message ID is inserted under a unique constraint. If two copies arrive at once, the second waits for the first
+transaction. It is a duplicate if that transaction commits, and is processed if it rolls back.
 """
 
 from __future__ import annotations
@@ -34,31 +34,34 @@ from redrive.webhooks.signing import TOLERANCE_S
 
 TABLE: Final = "redrive_inbox"
 KEEP: Final = "365d"
-"""As long as redrive itself knows a delivery's ID, unless its operator has said otherwise."""
+"""Default retention of message IDs. Matches how long redrive keeps delivery IDs by default."""
 MAX_SOURCE: Final = 100
 MAX_ID: Final = 255
 PRUNE_EVERY: Final = 100
-"""One in so many new messages takes expired IDs along, and so does the first of a process."""
+"""Number of new messages between deletions of expired IDs. A process also prunes on its first new message."""
 PRUNED: Final = 1000
-"""Most IDs that are taken along."""
+"""Maximum number of expired IDs deleted at a time."""
 
 _CREATING: Final = 0x72656472_696E626F
-"""The advisory lock under which PostgreSQL's table is created: `IF NOT EXISTS` alone fails where two do it at once."""
+"""PostgreSQL advisory lock for creating the table. `IF NOT EXISTS` alone can fail when run concurrently."""
 _DIALECTS: Final[dict[str, Any]] = {"postgresql": postgresql, "sqlite": sqlite}
 
 T = TypeVar("T")
 
 
 class Inbox:
-    """Remembers messages in the receiver's own database, in a table named ``redrive_inbox``.
+    """Deduplicates webhooks using a ``redrive_inbox`` table in your own database.
 
-    ``source`` tells senders apart, and endpoints of one application that get the same messages: what one has seen,
-    another has not. ``keep`` is how long an ID is remembered, as a timedelta, seconds or text (``90d``); None is for
-    ever. It must be as long as the sender may send a message again. ``metadata`` is your own: the table is then created
-    and migrated with your tables.
+    Methods take a SQLAlchemy connection or session, or a Django connection, to PostgreSQL or SQLite with an open
+    transaction. They raise :class:`InvalidInput` for any other connection.
 
-    Connections are SQLAlchemy's or Django's, or a SQLAlchemy session, to PostgreSQL or SQLite, in an open transaction.
-    The methods raise :class:`InvalidInput` for any other.
+    Args:
+        source: Namespace for message IDs. Use one per sender, and one per endpoint if several endpoints receive the
+            same messages.
+        keep: How long to keep IDs: a timedelta, seconds, a string such as ``90d``, or None for no expiry. Must cover
+            the sender's retries and replays, and be at least 10 minutes. Defaults to 365 days.
+        metadata: Your SQLAlchemy ``MetaData``, to create and migrate the table together with your own.
+        clock: Returns Unix time in seconds.
     """
 
     def __init__(
@@ -89,11 +92,19 @@ class Inbox:
         )
 
     def first(self, connection: Any, message_id: str) -> bool:
-        """Whether the message is new. Act on it only then, in the same transaction; the answer is the same either way.
+        """Record a message ID and return whether it is new.
 
-        Call it before anything else in the transaction. It waits while another transaction acts on the same message.
+        Call this first in the transaction, and process the message in that transaction only if it is new. Respond with
+        the same HTTP status either way. Blocks while another transaction is processing the same message.
+
+        Args:
+            connection: Connection or session with an open transaction.
+            message_id: The ``id`` of the message returned by ``verify``.
+
+        Raises:
+            InvalidInput: The message ID is invalid or the connection is unsupported.
         """
-        # A message's ID has no full stop, so that no source and ID read as another source's.
+        # Message IDs cannot contain a dot, so "source.id" is unambiguous.
         if not isinstance(message_id, str) or not 1 <= len(message_id) <= MAX_ID or "." in message_id:
             raise InvalidInput(
                 "this is no message's ID", param="message_id", hint="pass the id of what verify returned"
@@ -109,7 +120,12 @@ class Inbox:
         return new
 
     def prune(self, connection: Any, limit: int = PRUNED) -> int:
-        """Forget up to ``limit`` messages whose time is over; how many. :meth:`first` does it now and then."""
+        """Delete expired message IDs and return the number deleted. :meth:`first` also does this periodically.
+
+        Args:
+            connection: Connection or session with an open transaction.
+            limit: Maximum number of IDs to delete. Defaults to 1,000.
+        """
         vendor, execute = _opened(connection)
         with _table_explained():
             return execute(self._expired(vendor, int(self._clock()), limit))
@@ -130,28 +146,28 @@ class Inbox:
             connection.execute(CreateIndex(index, if_not_exists=True))
 
     async def first_async(self, connection: Any, message_id: str) -> bool:
-        """As :meth:`first`, on SQLAlchemy's ``AsyncConnection`` or ``AsyncSession``."""
+        """Run :meth:`first` on a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""
         return await _in_async(connection, lambda sync: self.first(sync, message_id))
 
     async def prune_async(self, connection: Any, limit: int = PRUNED) -> int:
-        """As :meth:`prune`."""
+        """Run :meth:`prune` on a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""
         return await _in_async(connection, lambda sync: self.prune(sync, limit))
 
     async def create_async(self, connection: Any) -> None:
-        """As :meth:`create`."""
+        """Run :meth:`create` on a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""
         await _in_async(connection, self.create)
 
     def _expired(self, vendor: str, now: int, limit: int) -> Delete:
-        """Deletes along the index, and passes over what another transaction is deleting."""
+        """Build a DELETE for the oldest expired IDs that uses the index and skips locked rows."""
         column = self.table.c
         oldest = select(column.id).where(column.forget_at < now).order_by(column.forget_at).limit(limit)
-        if vendor == "postgresql":  # which may run a plain subquery again, and find others
+        if vendor == "postgresql":  # use a CTE: a plain subquery may be re-evaluated and select more rows
             oldest = select(oldest.with_for_update(skip_locked=True).cte("chosen").c.id)
         return delete(self.table).where(column.id.in_(oldest))
 
 
 def _opened(connection: Any) -> tuple[str, Callable[[Any], int]]:
-    """The database's kind, and what executes a statement in the open transaction and counts its rows."""
+    """Return the database vendor and a function that executes a statement and returns its row count."""
     if _is_django(connection):
         check_django(connection, _known(connection.vendor))
         return connection.vendor, lambda statement: _execute_by_django(connection, statement)
@@ -178,7 +194,7 @@ def _execute_by_django(connection: Any, statement: Any) -> int:
 
 
 def _sqlalchemy(connection: Any) -> Any:
-    """SQLAlchemy's connection, with a transaction that does not commit before the caller does."""
+    """Return the underlying SQLAlchemy connection, after checking that it is not in autocommit mode."""
     connection = session_of(connection)
     if hasattr(connection, "run_sync"):
         raise await_it()
@@ -192,7 +208,7 @@ def _sqlalchemy(connection: Any) -> Any:
         )
     vendor = _known(connection.dialect.name)
     if not connection.in_transaction():
-        connection.begin()  # as the first statement would: until then a driver may not tell how it commits
+        connection.begin()  # some drivers only report their commit mode after the transaction begins
     driver = connection.connection
     alone = (
         sqlite_autocommits(driver.driver_connection)
@@ -214,7 +230,7 @@ async def _in_async(connection: Any, work: Callable[[Any], T]) -> T:
 
 @contextmanager
 def _table_explained() -> Iterator[None]:
-    """Add to an error about a missing table how it is created."""
+    """Add setup instructions to the error raised when the inbox table is missing."""
     try:
         yield
     except Exception as exc:

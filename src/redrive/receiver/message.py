@@ -1,4 +1,4 @@
-"""Verifying a received request, as web frameworks hand it over, and signing one for a test."""
+"""Verification of webhook requests from any web framework, and signing of requests for tests."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from redrive.webhooks.outcomes import DUPLICATE_HEADER
 from redrive.webhooks.signing import HMAC_PREFIX, TOLERANCE_S, SignatureInvalid, Signer
 
 DUPLICATE: Final[Mapping[str, str]] = {DUPLICATE_HEADER.title(): "true"}
-"""The header of an answer that says that the message was seen before. The status stays that of the first answer."""
+"""Response header that reports a duplicate message. Send it with the same status as the original response."""
 
 _TAKEN: Final = frozenset((*signing.HEADERS, "content-length", "redrive-event-id", "redrive-event-type"))
 _LENGTH: Final = re.compile(r"[0-9]{1,15}")
@@ -24,28 +24,28 @@ _RAW_BODY: Final = "pass the raw body; for example request.get_data(), await req
 
 
 class HasItems(Protocol):
-    """The headers of any framework."""
+    """Any framework's header collection with an ``items()`` method."""
 
     def items(self) -> Iterable[tuple[Any, Any]]:
-        """Names and values."""
+        """Return (name, value) pairs."""
 
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """A request that was verified. The signature covers ``id``, ``sent_at`` and ``body``."""
+    """A verified webhook. The signature covers ``id``, ``sent_at`` and ``body``."""
 
     id: str
-    """``webhook-id``: the same whenever the message is sent again."""
+    """The ``webhook-id`` header, which is identical on every retry and replay."""
     sent_at: int
     """When this copy was sent, as Unix time in seconds."""
     body: bytes
     event_id: str | None = None
-    """As redrive's header says; no signature covers it."""
+    """The ``redrive-event-id`` header. Not covered by the signature."""
     event_type: str | None = None
-    """As redrive's header says; no signature covers it."""
+    """The ``redrive-event-type`` header. Not covered by the signature."""
 
     def json(self) -> Any:
-        """The body, parsed. Raises :class:`ValueError` if it is not JSON."""
+        """Parse the body as JSON. Raises :class:`ValueError` if it is invalid."""
         return json.loads(self.body)
 
 
@@ -58,13 +58,21 @@ def verify(
     tolerance_s: int = TOLERANCE_S,
     endpoint_id: str | None = None,
 ) -> Message:
-    """The message, if one of the keys signed it. Answer 401 to :class:`SignatureInvalid`, which says what is wrong.
+    """Verify a webhook's signature and return the message.
 
-    ``keys`` are ``whsec_`` secrets or ``whpk_`` public keys; white space around them is ignored. ``headers`` are the
-    request's in any case, as text or bytes, a mapping or pairs; a WSGI environment will do. ``body`` is the raw body.
-    ``now`` is Unix time in seconds, and the clock's unless given. A public key verifies ``v2a`` signatures with the
-    ``endpoint_id`` that the sender gave you (redrive's ``dst_`` ID), and ``v1a`` without. Raises
-    :class:`InvalidInput` for what is wrong on this side: such a request deserves a 500, and is sent again.
+    Args:
+        keys: One or more ``whsec_`` secrets or ``whpk_`` public keys. Any one may match. Surrounding whitespace is
+            ignored.
+        headers: Request headers as a mapping, pairs or a WSGI environ, in text or bytes. Names are case-insensitive.
+        body: The raw request body, before any parsing.
+        now: Unix time in seconds. Defaults to the current time.
+        tolerance_s: Maximum difference between the request's timestamp and ``now``, in seconds. Defaults to 300.
+        endpoint_id: The ID that the sender gave you (redrive's ``dst_`` ID). A public key verifies ``v2a`` signatures
+            with it and ``v1a`` without it.
+
+    Raises:
+        SignatureInvalid: Verification failed. Respond with 401.
+        InvalidInput: A key or argument of yours is invalid. Respond with 500, so that the sender retries.
     """
     known = [key.strip() if isinstance(key, str) else key for key in _each(keys)]
     found, raw = _taken(headers), _raw(body)
@@ -86,9 +94,13 @@ def verify(
 
 
 def sign(secret: str, body: bytes | str, *, message_id: str | None = None, now: float | None = None) -> dict[str, str]:
-    """The headers of a request that :func:`verify` accepts, to test an endpoint with.
+    """Return signed request headers that :func:`verify` accepts, for testing an endpoint.
 
-    Each call makes a new message, unless you name one.
+    Args:
+        secret: A ``whsec_`` secret or ``whsk_`` private key.
+        body: The request body.
+        message_id: Value of ``webhook-id``. Defaults to a new random ID.
+        now: Unix time in seconds. Defaults to the current time.
     """
     known, sent_at = message_id or f"msg_{uuid4().hex}", int(time.time() if now is None else now)
     signature = Signer([secret.strip()]).sign(known, sent_at, _raw(body))
@@ -101,7 +113,7 @@ def _each(keys: Any) -> list[Any]:
 
 
 def _taken(headers: Any) -> dict[str, str]:
-    """The headers that count, by their names in lower case."""
+    """Extract the relevant headers, keyed by lower-case name."""
     try:
         pairs = [(_name(name), value) for name, value in (headers.items() if hasattr(headers, "items") else headers)]
         return {name: _text(value) for name, value in pairs if name in _TAKEN}
@@ -113,7 +125,7 @@ def _taken(headers: Any) -> dict[str, str]:
 
 def _name(name: Any) -> str:
     text = _text(name)
-    if text.startswith("HTTP_") or text == "CONTENT_LENGTH":  # a WSGI environment's
+    if text.startswith("HTTP_") or text == "CONTENT_LENGTH":  # WSGI environ keys
         text = text.removeprefix("HTTP_").replace("_", "-")
     return text.lower()
 
@@ -137,7 +149,7 @@ def _raw(body: Any) -> bytes:
 def _mismatch(
     keys: Sequence[str], headers: Mapping[str, str], body: bytes, endpoint_id: str | None
 ) -> SignatureInvalid:
-    """Why no signature matches, as far as can be told."""
+    """Build an error that explains the most likely cause of a signature mismatch."""
     length = headers.get("content-length", "")
     if _LENGTH.fullmatch(length) and int(length) != len(body):
         said = f"the body has {len(body)} bytes, and {int(length)} were sent: it is not the one that was signed"

@@ -1,4 +1,4 @@
-"""Destinations compiled for use: cached copies of the registry, stale for a fraction of a second at most."""
+"""In-memory caches of destinations and event schemas, refreshed when the registry changes."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from redrive.webhooks.url import parse_url
 
 T = TypeVar("T")
 STALE_S: Final = 0.25
-"""How long a worker may use a destination after it was changed by another process, in seconds."""
+"""Seconds for which a worker may keep using a cached destination after another process changes it."""
 
 
 VARYING: Final = (
@@ -41,13 +41,13 @@ VARYING: Final = (
     b"Redrive-Attempt",
     b"Redrive-Attempt-Id",
 )
-"""The headers of every request, in order; :data:`SIGNATURE` follows where the destination has secrets."""
+"""Per-request headers, in order. :data:`SIGNATURE` is appended if the destination has signing secrets."""
 SIGNATURE: Final = b"Webhook-Signature"
 
 
 @dataclass(frozen=True, slots=True)
 class Subscriber:
-    """What the fan-out needs of one destination."""
+    """The fields of a destination that are needed to create a delivery for it."""
 
     destination_id: str
     scope: str | None
@@ -56,21 +56,21 @@ class Subscriber:
 
 
 class FanOut:
-    """Which destinations an event goes to. Consistent with the transaction it is asked in."""
+    """Cache of the destinations subscribed to each event type, consistent with the caller's transaction."""
 
     def __init__(self) -> None:
         self._revision: int | None = None
         self._matches: dict[tuple[str, str], list[Subscriber]] = {}
 
     def refresh(self, tx: Tx) -> None:
-        """Drop what another transaction has changed. Call it once in each transaction, before :meth:`subscribers`."""
+        """Clear the cache if the registry has changed. Call once per transaction, before :meth:`subscribers`."""
         revision = registry.revision(tx)
         if revision != self._revision or len(self._matches) > 50_000:
             self._matches.clear()
             self._revision = revision
 
     def subscribers(self, tx: Tx, tenant: str, event_type: str) -> list[Subscriber]:
-        """The tenant's destinations whose filters match, in order of their IDs."""
+        """Return the tenant's destinations that subscribe to the event type, ordered by ID."""
         found = self._matches.get((tenant, event_type))
         if found is None:
             found = self._matches[tenant, event_type] = self._match(tx, tenant, event_type)
@@ -87,12 +87,12 @@ class FanOut:
 
 @lru_cache(maxsize=256)
 def _judge_of(policy: AddressPolicy) -> Guard:
-    """One judge for equal policies: endpoints share connections only under the same one."""
+    """Return the same address check for equal policies, so that their endpoints can share connections."""
     return policy.judge
 
 
 class Compiled:
-    """One destination, ready to send to. Secrets are read when asked for, never kept in the clear for long."""
+    """A destination with its URL parsed and its outcome table built. Secrets are loaded on demand."""
 
     def __init__(
         self,
@@ -107,7 +107,8 @@ class Compiled:
         self.enabled = destination.enabled
         self.table: OutcomeTable = settings.table()
         self.fresh = settings.policy.on_unknown is OnUnknown.HOLD
-        """Where an unknown outcome costs a person's time, no idle connection is worth its risk."""
+        """Whether to use a new connection per request. A stale one could cause an unknown outcome and a manual review.
+        """
         self._secrets = secrets
         self._clock = clock
         self._guard = replace(guard, allow_http=guard.allow_http and settings.allow_http)
@@ -125,7 +126,7 @@ class Compiled:
         self._ready: tuple[Template, Signer | None] | None = None
         self._ready_until = 0.0
         self.traced = False
-        """Whether its requests have a last header that says which trace they belong to."""
+        """Whether the request template ends with a trace context header."""
 
     @property
     def address(self) -> tuple[str, int]:
@@ -133,13 +134,13 @@ class Compiled:
         return self._target.host, self._target.port
 
     def ready(self, now_us: int) -> tuple[Template, Signer | None]:
-        """What makes the requests and what signs them. Raises ``SecretUnavailable``.
+        """Return the request template and the signer, or raise ``SecretUnavailable``.
 
-        Secrets are looked at again every :data:`STALE_S`; what was made from them is kept while they are the same.
+        Secrets are rechecked every :data:`STALE_S` seconds. Both objects are reused until a secret changes.
         """
         now = self._clock()
         if self._ready is None or now >= self._ready_until:
-            self._ready = None  # a secret that went away must not leave the old one in use
+            self._ready = None  # stop using the old secret even if reloading it fails
             signer = self._sign_with(now_us)
             self._ready = (self._template(signed=signer is not None), signer)
             self._ready_until = now + STALE_S
@@ -164,7 +165,7 @@ class Compiled:
                 settings.proxy_address(authorization),
                 local_names=bool(self._guard.allowed_private),
             )
-            # Equal endpoints share their connections, and only the authorization can make this one another.
+            # Reuse the endpoint and its connections. Only the proxy authorization can change its identity.
             if self._made is not None and self._made[0][0] == authorization:
                 endpoint = self._made[1].endpoint
             template = Template(
@@ -180,12 +181,12 @@ class Compiled:
         return self._made[1]
 
     def _sign_with(self, now_us: int) -> Signer | None:
-        """Signs with every secret that has not run out; None where there are none."""
+        """Return a signer for all unexpired secrets, or None if there are none."""
         refs = [ref for ref, until in self._refs if until is None or until > now_us]
         current = [self._secrets.resolve(ref) for ref in refs]
         if not current:
             return None
-        # The cache hands back the same object while a secret's bytes are the same.
+        # The cache returns the same object until a secret's value changes.
         held = self._signer
         if (
             held is None
@@ -196,7 +197,7 @@ class Compiled:
                 try:
                     Signer([secret])
                 except InvalidInput as exc:
-                    # What the reference leads to is no signing secret: ours to mend, like one that is not there.
+                    # A malformed secret is a local configuration error, like a missing one.
                     raise SecretUnavailable(
                         f"the secret {ref} cannot be used: {exc.message}", param="secrets"
                     ) from None
@@ -205,7 +206,7 @@ class Compiled:
 
 
 class Catalog:
-    """The worker's view of the registry: destinations by ID, and the event schemas."""
+    """A worker's cache of destinations and event schemas."""
 
     def __init__(self, ledger: Ledger, guard: AddressPolicy, clock: Callable[[], float] = time.monotonic) -> None:
         self._ledger = ledger
@@ -220,11 +221,11 @@ class Catalog:
         self._ask_again = 0.0
 
     def forget(self) -> None:
-        """Look at the registry again at the next use."""
+        """Force a check for registry changes on the next lookup."""
         self._checked = float("-inf")
 
     def destination(self, destination_id: str) -> Compiled | None:
-        """A destination ready to send to, or None when there is none of that ID."""
+        """Return the compiled destination, or None if the ID does not exist."""
         self._refresh()
         try:
             return self._destinations[destination_id]
@@ -239,7 +240,7 @@ class Catalog:
         return compiled
 
     def account(self, destination_id: str) -> str:
-        """What its recipient counts a destination under: its credential scope, or the destination itself."""
+        """Return a key for the account at the receiver: the credential scope if set, otherwise the destination ID."""
         try:
             found = self.destination(destination_id)
         except RedriveError:
@@ -248,7 +249,7 @@ class Catalog:
         return destination_id if scope is None else f"credential {scope}"
 
     def schemas(self) -> Schemas:
-        """The event types' schemas."""
+        """Return the compiled JSON Schemas of all event types."""
         self._refresh()
         if self._schemas is None:
             schemas = Schemas()
@@ -269,11 +270,10 @@ class Catalog:
             self._schemas = None
 
     def _read(self, query: Callable[[Tx], T]) -> T:
-        """Ask the ledger. After it failed, the error is raised again without asking: for :data:`STALE_S`, or for as
-        long as it took to fail.
+        """Query the ledger, caching a failure for :data:`STALE_S` or the time it took to fail, whichever is longer.
 
-        A worker asks in its event loop, and a server that is silent holds that for seconds: not for each webhook that
-        is about to start, and half of the time at most.
+        This runs on the worker's event loop, which an unresponsive database blocks for seconds. Caching the error
+        avoids one wait per webhook and leaves the loop free at least half of the time.
         """
         failure, asked = self._failure, self._clock()
         if failure is not None and asked < self._ask_again:

@@ -1,4 +1,4 @@
-"""The destination registry: add, change, list, enable and disable, each an audited decision."""
+"""Management of webhook destinations. Every change is recorded in the audit log."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 CHUNK: Final = 1000
 GONE: Final = "410 Gone"
 ENGINE: Final = "redrive"
-"""Who decides where no operator does."""
+"""The actor recorded for automatic changes."""
 _STATES: Final = ("enabled", "disabled")
 _log = logging.getLogger("redrive.webhooks")
 
@@ -42,14 +42,18 @@ _log = logging.getLogger("redrive.webhooks")
 def _differences(tx: Tx, row: DestinationRow, new: DestinationSettings) -> tuple[str | None, str]:
     try:
         return differences(load(tx, row).settings, new)
-    except InvalidInput:  # as another release stored them: they can be replaced all the same
+    except InvalidInput:  # settings stored by another version may be unreadable, but can be replaced
         return None, described(new)
 
 
 class Destinations:
-    """The registry's use-cases. Methods block; from a coroutine use ``asyncio.to_thread``.
+    """Manage webhook destinations. Available as ``app.destinations``.
 
-    ``guard`` is the operator's address policy: a URL it refuses is refused here, and again at every dial.
+    All methods block; use ``asyncio.to_thread`` from a coroutine.
+
+    Args:
+        ledger: Ledger that stores the destinations.
+        guard: SSRF policy. URLs are checked when they are saved and again for every new connection.
     """
 
     def __init__(self, ledger: Ledger, guard: AddressPolicy) -> None:
@@ -65,7 +69,19 @@ class Destinations:
         actor: str = "library",
         reason: str | None = None,
     ) -> Destination:
-        """Register a destination. Raises :class:`Conflict` when the tenant has one of that name."""
+        """Register a destination and return it.
+
+        Args:
+            name: Destination name, unique within the tenant.
+            settings: URL, subscriptions, secrets and retry policy.
+            tenant: Tenant that owns the destination.
+            actor: Name recorded in the audit log.
+            reason: Reason recorded in the audit log.
+
+        Raises:
+            Conflict: The tenant already has a destination with this name.
+            ForbiddenAddress: SSRF protection blocks the URL.
+        """
         check_slug(name, "name")
         check_label(tenant, "tenant")
         permit(actor, Role.OPERATOR, "add destinations", tenant)
@@ -108,9 +124,22 @@ class Destinations:
         reason: str | None = None,
         current: DestinationSettings | None = None,
     ) -> Destination:
-        """Replace a destination's settings. Deliveries that exist keep the budget and policy they were given.
+        """Replace a destination's settings and return the updated destination.
 
-        ``current`` are those that the change was made for: :class:`Conflict` if others are in force by now.
+        Existing deliveries keep their retry budget and policy.
+
+        Args:
+            name: Destination name or ``dst_`` ID.
+            settings: The complete new settings.
+            tenant: Tenant that owns the destination.
+            actor: Name recorded in the audit log.
+            reason: Reason recorded in the audit log.
+            current: The settings you last read, to detect a concurrent update.
+
+        Raises:
+            Conflict: The stored settings differ from ``current``.
+            ForbiddenAddress: SSRF protection blocks the URL.
+            NotFound: The destination does not exist.
         """
         settings.target(self._guard)
 
@@ -138,7 +167,19 @@ class Destinations:
         actor: str = "library",
         reason: str | None = None,
     ) -> Destination:
-        """Sign with a new secret from now on, and with the old ones too for ``overlap_us``."""
+        """Add a signing secret, schedule the old ones to expire, and return the updated destination.
+
+        Args:
+            name: Destination name or ``dst_`` ID.
+            ref: Reference to the new secret: ``env:NAME`` or ``file:/absolute/path``.
+            overlap_us: Microseconds for which requests are also signed with the old secrets.
+            tenant: Tenant that owns the destination.
+            actor: Name recorded in the audit log.
+            reason: Reason recorded in the audit log.
+
+        Raises:
+            NotFound: The destination does not exist.
+        """
         current = self.get(name, tenant=tenant)
         until = self._ledger.estimate() + overlap_us
         old = tuple(
@@ -150,11 +191,19 @@ class Destinations:
         return self.change(name, settings, tenant=tenant, actor=actor, reason=reason)
 
     def get(self, name: str, *, tenant: str = "default") -> Destination:
-        """A destination by name or ``dst_`` ID. Raises :class:`NotFound`."""
+        """Return a destination.
+
+        Args:
+            name: Destination name or ``dst_`` ID.
+            tenant: Tenant in which to look up the name.
+
+        Raises:
+            NotFound: The destination does not exist.
+        """
         return self._ledger.read_sync(lambda tx: load(tx, self._named(tx, tenant, name)))
 
     def list(self, *, tenant: str | None = None) -> list[Destination]:
-        """Every destination, of one tenant or of all."""
+        """Return the destinations of ``tenant``, or of all tenants by default."""
         return self._ledger.read_sync(lambda tx: [load(tx, row) for row in registry.listed(tx, tenant)])
 
     def disable(
@@ -166,10 +215,23 @@ class Destinations:
         actor: str = "library",
         progress: Callable[[int], None] | None = None,
     ) -> int:
-        """Disable a destination and hold what waits for it; returns how many were held.
+        """Disable a destination and hold its pending deliveries.
 
-        Held work keeps its age deadline and costs no attempt. What is in flight ends as it ends. Raises
-        :class:`InvalidInput` without a reason.
+        Held deliveries use no attempts, but still expire at their maximum age. Requests in flight are not interrupted.
+
+        Args:
+            name: Destination name or ``dst_`` ID.
+            reason: Reason recorded in the audit log.
+            tenant: Tenant that owns the destination.
+            actor: Name recorded in the audit log.
+            progress: Called after each batch with the number of deliveries held so far.
+
+        Returns:
+            The number of deliveries held.
+
+        Raises:
+            InvalidInput: The reason is empty.
+            NotFound: The destination does not exist.
         """
         check_reason(reason)
         destination_id = self._switch(name, tenant, False, actor, reason)
@@ -184,12 +246,26 @@ class Destinations:
         progress: Callable[[int], None] | None = None,
         reason: str | None = None,
     ) -> int:
-        """Enable a destination and release what was held for it; returns how many were released."""
+        """Enable a destination and release its held deliveries.
+
+        Args:
+            name: Destination name or ``dst_`` ID.
+            tenant: Tenant that owns the destination.
+            actor: Name recorded in the audit log.
+            progress: Called after each batch with the number of deliveries released so far.
+            reason: Reason recorded in the audit log.
+
+        Returns:
+            The number of deliveries released.
+
+        Raises:
+            NotFound: The destination does not exist.
+        """
         destination_id = self._switch(name, tenant, True, actor, reason)
         return self._hold(destination_id, False, actor, "enabled", progress)
 
     def disable_gone(self, destination_id: str, probe_us: int = switched.FIRST_PROBE_US) -> None:
-        """410 Gone: the receiver asked never to be called again. What waits is held, not dropped."""
+        """Disable a destination that returned 410 Gone, and hold its pending deliveries. Called by workers."""
         self.disable_by_itself(destination_id, GONE, probe_us)
 
     def disable_by_itself(
@@ -200,10 +276,14 @@ class Destinations:
         still: Callable[[Tx], object] | None = None,
         stop: threading.Event | None = None,
     ) -> None:
-        """Disable a destination without an operator: its tenant is told, and it is tried after ``probe_us``.
+        """Disable a destination automatically, and schedule a notification event and a probe. Called by workers.
 
-        ``still`` is asked in the transaction whether the reason holds. Once ``stop`` is set, what is not held yet is
-        left to :meth:`reconcile`.
+        Args:
+            destination_id: The ``dst_`` ID.
+            why: Reason recorded in the audit log.
+            probe_us: Microseconds until the first probe.
+            still: Called in the transaction to check that the reason still applies.
+            stop: When set, the remaining deliveries are left for :meth:`reconcile` to hold.
         """
 
         def operation(tx: Tx, now: int) -> str | None:
@@ -231,15 +311,20 @@ class Destinations:
             )
 
     def tried(self, destination_id: str, seq: int, *, delivered: bool) -> int | None:
-        """How the delivery ``seq`` ended, which tried a destination that was disabled by itself.
+        """Record the result of probing an automatically disabled destination. Called by workers.
 
-        Delivered: the destination is enabled; returns how many deliveries were released. None: it stays as it is, also
-        when an operator has decided about it meanwhile.
+        Args:
+            destination_id: The ``dst_`` ID.
+            seq: Sequence number of the delivery used as the probe.
+            delivered: Whether the probe succeeded, which re-enables the destination.
+
+        Returns:
+            The number of deliveries released, or None if the probe failed or an operator has since intervened.
         """
 
         def operation(tx: Tx, now: int) -> bool:
             if not tx.run(sql("destination_tried"), (destination_id, seq)):
-                return False  # it is no longer the one that tries it
+                return False  # this delivery is no longer the probe
             registry.touch(tx)
             if not delivered or not registry.set_enabled(tx, destination_id, True, now, None):
                 return False
@@ -252,14 +337,18 @@ class Destinations:
         return self._hold(destination_id, False, ENGINE, "enabled", None)
 
     def reconcile(self, stop: threading.Event | None = None) -> int:
-        """Finish what a crash in the middle of :meth:`enable` or :meth:`disable` left undone.
+        """Finish any :meth:`enable` or :meth:`disable` call that was interrupted by a crash.
 
-        Once ``stop`` is set it ends after the transaction that it is in; the next call goes on from there.
+        Args:
+            stop: When set, stop after the current transaction. The next call resumes the work.
+
+        Returns:
+            The number of deliveries held or released.
         """
 
         def query(tx: Tx) -> list[tuple[str, bool]]:
-            # Looked for without the write lock. What is held has an index; what is not, but should be, can only be
-            # found among a destination's deliveries, and few destinations are disabled.
+            # Runs without the write lock. Held deliveries are indexed. Finding those that should be held needs a scan
+            # per disabled destination, but there are few of those.
             rows = registry.listed(tx, None)
             enabled = {row.destination_id for row in rows if row.enabled}
             held = sorted(registry.held_destinations(tx) & enabled)
@@ -270,9 +359,20 @@ class Destinations:
         return sum(self._hold(one, disabled, ENGINE, "reconcile", None, stop) for one, disabled in unfinished)
 
     def test(self, name: str, *, tenant: str = "default", actor: str = "library", reason: str | None = None) -> Tried:
-        """Send one signed event of type ``redrive.test`` now, without a delivery; what came of it is in the audit.
+        """Send one signed ``redrive.test`` event immediately and return the result.
 
-        Raises ``ForbiddenAddress`` and ``SecretUnavailable``, which are in the audit too, and :class:`NotFound`.
+        No delivery is created. The result, including a failure to send, is recorded in the audit log.
+
+        Args:
+            name: Destination name or ``dst_`` ID.
+            tenant: Tenant that owns the destination.
+            actor: Name recorded in the audit log.
+            reason: Reason recorded in the audit log.
+
+        Raises:
+            ForbiddenAddress: SSRF protection blocks the URL.
+            NotFound: The destination does not exist.
+            SecretUnavailable: One of the destination's secrets cannot be read.
         """
         from redrive.webhooks.probe import test
 
@@ -289,10 +389,18 @@ class Destinations:
         reason: str | None = None,
         current: object | None = ...,
     ) -> None:
-        """Set the JSON Schema that payloads of an event type must satisfy before they leave; None removes it.
+        """Set the JSON Schema that an event type's payloads must satisfy to be sent.
 
-        ``current`` is the one that the change was made for, None if there was none: :class:`Conflict` if it is another
-        by now.
+        Args:
+            event_type: Event type, such as ``order.paid``.
+            schema: A Draft 2020-12 schema as a value or JSON text. None removes the schema.
+            actor: Name recorded in the audit log.
+            reason: Reason recorded in the audit log.
+            current: The schema you last read (None if there was none), to detect a concurrent update.
+
+        Raises:
+            Conflict: The stored schema differs from ``current``.
+            InvalidInput: The event type or schema is invalid.
         """
         check_event_type(event_type)
         permit(actor, Role.OPERATOR, "set schemas", None)
@@ -311,7 +419,7 @@ class Destinations:
         self._ledger.transact_sync(operation, "operator")
 
     def schemas(self) -> dict[str, Any]:
-        """Every event type's JSON Schema."""
+        """Return the JSON Schemas, keyed by event type."""
         stored = self._ledger.read_sync(registry.schemas)
         return {event_type: json.loads(text) for event_type, text in stored}
 
@@ -351,10 +459,9 @@ class Destinations:
         progress: Callable[[int], None] | None,
         stop: threading.Event | None = None,
     ) -> int:
-        """In chunks, so that a destination with a million waiting deliveries blocks nobody.
+        """Hold or release a destination's deliveries in batches, so that a large backlog does not block other writers.
 
-        Each chunk looks again whether the destination is still as it was switched: whoever switched it back meanwhile
-        does the rest, and must not be undone.
+        Each batch rechecks the destination's state and stops if a concurrent call has reversed it.
         """
         total, after = 0, 0
 

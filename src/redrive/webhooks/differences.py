@@ -1,4 +1,4 @@
-"""What changed in a destination's settings, for the audit: references are shown, and no path, query or header value."""
+"""Diffs of destination settings for the audit log. URL paths, queries and literal header values are masked."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from redrive.webhooks.url import parse_url
 
 
 def differences(old: DestinationSettings, new: DestinationSettings) -> tuple[str, str]:
-    """The settings that differ, as they were and as they are, as JSON."""
+    """Return the old and new values of the changed settings as two JSON objects."""
     before, after = _compared(old, new)
     return json.dumps(before), json.dumps(after)
 
 
 def described(new: DestinationSettings) -> str:
-    """Where a new destination is, and the settings that are not the defaults, as JSON."""
+    """Return a new destination's origin and non-default settings as JSON."""
     told = _compared(DestinationSettings(new.url), new)[1]
     return json.dumps({"url": _origin(new.url), **told})
 
@@ -50,7 +50,7 @@ def _origin(url: str) -> str:
 
 
 def _headers(headers: tuple[tuple[str, str], ...], before: dict[str, str]) -> list[str]:
-    """Values that are no references are not shown; one that is another than before is marked."""
+    """Format headers, masking literal values and marking those that changed. Secret references are shown."""
     return [
         f"{name}: {value if looks_like_ref(value) else MASK}"
         + (" (another value)" if not looks_like_ref(value) and before.get(name, value) != value else "")

@@ -1,9 +1,9 @@
-"""Destinations that are disabled without an operator: when, who is told, and how they come back.
+"""Automatic disabling and re-enabling of destinations.
 
-A destination is disabled when it answers 410 Gone, or when a delivery has tried it in vain so long after its breaker
-opened as is configured. What waits for it is held, with its age budget as the deadline. An event, :data:`DISABLED`,
-is published in its tenant, exactly once for each disabling, to whoever subscribes; and now and then one held delivery
-tries the destination. When that one is delivered, the destination is enabled again.
+A destination is disabled when it returns 410 Gone, or when a probe fails after its circuit breaker has been open for
+the configured time. Its pending deliveries are held until they reach their maximum age, and exactly one
+:data:`DISABLED` event is published in its tenant. Periodically one held delivery is sent as a probe. If it succeeds,
+the destination is re-enabled.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ from redrive.ledger.tx import Row, Tx
 from redrive.webhooks.destinations import ENGINE, Destinations
 
 DISABLED: Final = "redrive.destination.disabled"
-"""The type of the event."""
+"""Type of the event published when a destination is disabled automatically."""
 LAST_PROBE_US: Final = 86_400_000_000
 MANY: Final = 100
 _log = logging.getLogger("redrive.webhooks")
 Publish = Callable[[str, dict[str, Any], list[Any], str], object]
-"""(event type, payload, event ID, tenant): publishes, durably, once for each event ID."""
+"""Durably publishes an event, once per event ID. Arguments: event type, payload, event ID, tenant."""
 
 
 class _Told(NamedTuple):
@@ -48,7 +48,7 @@ class _Told(NamedTuple):
 
 
 class Disabling:
-    """What workers do about destinations, every few seconds. Methods block; several workers at once are harmless."""
+    """Periodic worker task that disables and probes destinations. It blocks, and several workers can run it at once."""
 
     def __init__(
         self,
@@ -66,9 +66,9 @@ class Disabling:
         self._probe_us = probe_us
 
     def look(self, stop: threading.Event | None = None) -> None:
-        """Disable what has failed for too long, tell of what was disabled, and try what is due to be tried.
+        """Disable persistently failing destinations, publish notifications and start the probes that are due.
 
-        Once ``stop`` is set it ends before the next destination.
+        Once ``stop`` is set, returns before the next destination.
         """
         stop = threading.Event() if stop is None else stop
         now = self._ledger.estimate()
@@ -88,13 +88,16 @@ class Disabling:
                 self._see_to(self._try, row, "tried")
 
     def _overdue(self, tx: Tx, destination_id: str | None = None) -> list[Row]:
-        """(destination, when its breaker opened). Where nothing was tried, nobody knows that it fails still."""
+        """Return (destination ID, time its breaker opened) for the destinations to disable.
+
+        A destination without a recent attempt is excluded, because it may have recovered.
+        """
         if self._after_us is None:
             return []
         return tx.rows(sql("breakers_overdue"), (self._after_us, MANY, destination_id))
 
     def _see_to(self, step: Callable[[_Told], None], row: _Told, what: str) -> None:
-        """A step that fails is taken again at the next look, and keeps no other from being taken."""
+        """Run a step and log any failure, so that the other steps still run. The next pass retries it."""
         try:
             step(row)
         except RedriveError as exc:
@@ -108,13 +111,13 @@ class Disabling:
             "disabled_at": iso(row.disabled_at),
             "reason": row.why,
         }
-        # The identity is that of this disabling: whoever tells it again tells the same.
+        # The event ID identifies this disabling, so publishing it again is idempotent.
         self._publish(DISABLED, payload, [DISABLED, row.destination_id, row.disabled_at], row.tenant)
         announced = (row.destination_id, row.disabled_at)
         self._ledger.transact_sync(lambda tx, now: tx.run(sql("destination_announced"), announced))
 
     def _try(self, row: _Told) -> None:
-        """Let one held delivery through."""
+        """Release one held delivery as a probe."""
 
         def operation(tx: Tx, now: int) -> int | None:
             found = registry.find(tx, row.destination_id)
@@ -122,7 +125,7 @@ class Disabling:
                 return None
             picked = tx.rows(sql("probe_pick"), (row.destination_id, now))
             if not picked:
-                # Nothing to try it with is no failure.
+                # Having no delivery to probe with is not a failure, so do not back off.
                 tx.run(sql("destination_probe"), (row.destination_id, now + self._probe_us, None))
                 return None
             wait = min(max(self._probe_us, now - row.disabled_at), LAST_PROBE_US)
@@ -145,7 +148,7 @@ class Disabling:
             _log.info("destination %s is disabled: one held delivery tries it", row.destination_id)
 
     def tried(self, destination_id: str, seq: int, *, delivered: bool) -> None:
-        """How the delivery that tried it ended. Delivered: the destination is enabled, what was held is released."""
+        """Record a probe's result. On success, enable the destination and release its held deliveries."""
         released = self._destinations.tried(destination_id, seq, delivered=delivered)
         if released is not None:
             _log.warning("destination %s works again: enabled, %d released", destination_id, released)

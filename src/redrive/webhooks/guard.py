@@ -1,12 +1,11 @@
-"""The address guard: which addresses and ports a webhook may reach.
+"""SSRF protection: restricts the addresses and ports that webhooks can reach.
 
-It judges when a destination is created and again for every address that is about to be dialled, so that
-a DNS answer cannot change in between. ``ipaddress.is_global`` is not enough: on Python 3.11 it is True for
-``64:ff9b::7f00:1``, ``2002:7f00:1::1``, ``::127.0.0.1``, ``fec0::1`` and more. So the tables are here: the
-special-purpose registries of IANA (RFC 6890 and its updates), multicast, and every form that
-embeds an IPv4 address.
+The check runs when a destination is saved and again on the resolved addresses before each connection, which prevents
+DNS rebinding. ``ipaddress.is_global`` is not enough: on Python 3.11 it is True for ``64:ff9b::7f00:1``,
+``2002:7f00:1::1``, ``::127.0.0.1``, ``fec0::1`` and others. The tables here cover the IANA special-purpose registries
+(RFC 6890 and its updates), multicast, and every form that embeds an IPv4 address.
 
-Where IPv6 is concerned, only global unicast (2000::/3) and the well-known NAT64 prefix can be allowed at all.
+By default, IPv6 is limited to global unicast (2000::/3) and the well-known NAT64 prefix.
 """
 
 from __future__ import annotations
@@ -44,7 +43,7 @@ DENIED_IPV4: tuple[tuple[str, str], ...] = (
     ("224.0.0.0/4", "multicast"),
     ("240.0.0.0/4", "reserved"),
 )
-"""IPv4 ranges that are refused, and the reason code of each."""
+"""Blocked IPv4 ranges with their reason codes."""
 
 DENIED_IPV6: tuple[tuple[str, str], ...] = (
     ("::/128", "unspecified"),
@@ -66,14 +65,15 @@ DENIED_IPV6: tuple[tuple[str, str], ...] = (
     ("fec0::/10", "site_local"),
     ("ff00::/8", "multicast"),
 )
-"""IPv6 ranges that are refused; where two overlap the longer prefix names the reason."""
+"""Blocked IPv6 ranges with their reason codes. The longest matching prefix applies."""
 
 ALLOWED_IPV6: tuple[str, ...] = ("2001:3::/32", "2001:4:112::/48", "2001:20::/28", "2001:30::/28")
-"""Globally reachable carve-outs of 2001::/23. Its anycast addresses for PCP, TURN and SRP (2001:1::1 to
-2001:1::3) are left out on purpose: they reach the nearest such server, which is our own network's."""
+"""Globally reachable parts of 2001::/23. The PCP, TURN and SRP anycast addresses (2001:1::1 to 2001:1::3) stay blocked
+because they reach the nearest server, which is on the local network.
+"""
 
 NAT64 = "64:ff9b::/96"
-"""The well-known prefix (RFC 6052): decoded, and judged by the IPv4 address inside."""
+"""The well-known NAT64 prefix (RFC 6052). Its addresses are checked by the embedded IPv4 address."""
 
 _LOW32 = 0xFFFF_FFFF
 _ISATAP = frozenset((0x0000_5EFE, 0x0200_5EFE))  # RFC 5214, 6.1, with the u bit either way
@@ -82,7 +82,7 @@ _GLOBAL_UNICAST = "2000::/3"
 
 
 class _Ranges:
-    """Disjoint integer ranges, searched by bisection. Of overlapping networks the longer prefix wins."""
+    """Disjoint integer ranges for longest-prefix matching by binary search."""
 
     __slots__ = ("_reasons", "_starts")
 
@@ -121,14 +121,17 @@ _NAT64_HIGH = int(ipaddress.IPv6Network(NAT64).network_address) >> 32
 
 @dataclass(frozen=True, slots=True)
 class AddressPolicy:
-    """What the operator allows beside the public internet on port 443.
+    """SSRF policy. By default, only HTTPS to public addresses on port 443 is allowed.
 
-    ``allowed_private`` re-allows exactly the addresses of its networks: 10.0.0.0/8 does not
-    re-allow ::ffff:10.0.0.1 or 64:ff9b::10.0.0.1. ``allowed_ports`` are the ports a URL may name, beside port
-    80 for an http URL where ``allow_http`` is set. ``allow_http`` is for destinations that opted in to plain
-    HTTP: the caller passes a policy without it for the others.
+    Attributes:
+        allowed_private: Private networks to allow. Embedded forms stay blocked: 10.0.0.0/8 does not allow
+            ``::ffff:10.0.0.1`` or ``64:ff9b::10.0.0.1``.
+        allowed_ports: Ports that a URL may use.
+        allow_http: Allow plain HTTP, including on port 80. Each destination must also opt in; callers clear this flag
+            for those that have not.
 
-    Raises :class:`ConfigError` for a port out of range or something that is not a network.
+    Raises:
+        ConfigError: A port is out of range, or an entry is not an IP network.
     """
 
     allowed_private: tuple[IPNetwork, ...] = ()
@@ -159,7 +162,7 @@ class AddressPolicy:
         allowed_ports: Iterable[int] = (443,),
         allow_http: bool = False,
     ) -> AddressPolicy:
-        """From configuration: CIDRs as text (``10.0.0.0/8``). Raises :class:`ConfigError`."""
+        """Create a policy from CIDR strings such as ``10.0.0.0/8``. Raises :class:`ConfigError` if one is invalid."""
         networks: list[IPNetwork] = []
         for text in allowed_private:
             try:
@@ -173,11 +176,11 @@ class AddressPolicy:
         return cls(tuple(networks), frozenset(allowed_ports), allow_http)
 
     def judge(self, address: object) -> str | None:
-        """None if the address (an ``ipaddress`` object or its text) may be dialled; otherwise a bounded
-        reason code. Never raises; anything that is not an address is refused.
+        """Return None if the address is allowed, or a reason code if it is blocked. Never raises.
 
-        Codes are those of the tables, ``not_global_unicast``, ``zone``, ``not_an_address``, and for a denied
-        IPv4 address inside an IPv6 one ``<form>:<code>``, for example ``nat64:loopback``.
+        ``address`` is an ``ipaddress`` object or a string; anything else is blocked. The code comes from the tables
+        above or is ``not_global_unicast``, ``zone`` or ``not_an_address``. A blocked IPv4 address embedded in IPv6
+        gives ``<form>:<code>``, such as ``nat64:loopback``.
         """
         if isinstance(address, str):
             if "%" in address:
@@ -201,10 +204,10 @@ class AddressPolicy:
         return None if self._opened4.find(number) else _IPV4.find(number)
 
     def check_target(self, target: Target) -> None:
-        """Refuse at creation what can be told from the URL alone; raises :class:`ForbiddenAddress`.
+        """Check a URL without resolving it, and raise :class:`ForbiddenAddress` if it is blocked.
 
-        The scheme, the port, a literal address, an odd spelling of one (``0x7f.1`` is judged as what C
-        libraries make of it) and ``localhost`` (RFC 6761). Names are judged again when they are dialled.
+        Covers the scheme, the port, IP literals (including forms such as ``0x7f.1`` that C libraries accept) and
+        ``localhost`` (RFC 6761). Host names are checked when connecting.
         """
         if target.scheme != "https" and not self.allow_http:
             raise _forbidden("plain http is not allowed", "use https, or allow http for this destination")
@@ -240,7 +243,7 @@ def _judge_ipv6(number: int) -> str | None:
             return None if inner is None else f"isatap:{inner}"
         return None
     if reason in _EMBEDDING:
-        # Denied whatever is inside; the code says what was aimed at.
+        # Always blocked. The embedded address only refines the reason code.
         if reason == "6to4":
             inside = number >> 80
         elif reason == "teredo":

@@ -1,4 +1,4 @@
-"""The built-in ``webhook`` handler: one lease, at most one request, one outcome."""
+"""The built-in ``webhook`` handler, which sends at most one request per attempt."""
 
 from __future__ import annotations
 
@@ -42,7 +42,19 @@ _PAYLOAD_INVALID: Final = Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALI
 
 @dataclass(frozen=True, slots=True)
 class Sent:
-    """What a confirm function is told: which delivery may have taken effect already."""
+    """The argument of a confirm function: a webhook delivery that may already have taken effect.
+
+    Attributes:
+        delivery_id: The ``dlv_`` ID, sent as ``webhook-id``.
+        event_type: Event type, such as ``order.paid``.
+        event_id: The ``evt_`` ID.
+        tenant: Tenant that owns the delivery.
+        scope: Scope within the tenant, if any.
+        destination: The ``dst_`` ID.
+        generation: 0 for the original delivery; incremented by each replay.
+        attempt: Attempt number within the generation, starting at 1.
+        payload: The request body.
+    """
 
     delivery_id: str
     event_type: str
@@ -56,24 +68,26 @@ class Sent:
 
 
 Confirm = Callable[[Sent], Awaitable[bool | None]]
-"""True: the effect is there. False: it is not, send again. None: cannot tell, try later."""
+"""Returns True if the delivery took effect, False to send it again, or None to check again later."""
 
 
 def wall_us() -> int:
-    """This host's clock."""
+    """Return this host's Unix time in microseconds."""
     return time.time_ns() // 1000
 
 
 class WebhookHandler:
-    """Sends an event's bytes to its destination, signed, and reads the answer by the destination's table.
+    """Signs and sends an event to its destination, then classifies the response.
 
-    Request headers: ``webhook-id`` and ``idempotency-key`` carry the delivery ID, the same on every attempt;
-    ``webhook-timestamp`` and ``webhook-signature`` are of this attempt (Standard Webhooks); ``redrive-event-id``,
-    ``redrive-event-type``, ``redrive-attempt`` (``generation.number``) and ``redrive-attempt-id``, unique for each
-    request, say what and which one it is.
+    Request headers:
 
-    ``clock`` is the time that is signed and that answers are read by, in microseconds UTC: a database server's, where
-    there is one, so that a host whose clock is wrong signs nothing that receivers must refuse.
+    - ``webhook-id``, ``idempotency-key``: the delivery ID, identical on every attempt.
+    - ``webhook-timestamp``, ``webhook-signature``: computed per attempt, following Standard Webhooks.
+    - ``redrive-event-id``, ``redrive-event-type``: identify the event.
+    - ``redrive-attempt`` (``generation.number``), ``redrive-attempt-id`` (unique per request): identify the attempt.
+
+    ``clock`` returns Unix time in microseconds, for signing and for Retry-After dates. Workers use the database
+    server's clock if there is one, so that a skewed host clock does not make receivers reject signatures.
     """
 
     name = WEBHOOK
@@ -103,7 +117,7 @@ class WebhookHandler:
         try:
             destination = self._catalog.destination(lease.destination)
         except InvalidInput as exc:
-            # Written by a newer release: left, uncharged, for a worker that can read it.
+            # Stored by a newer version. Defer to a worker that can read it, without counting an attempt.
             _log.error("destination %s cannot be used by this release: %s", lease.destination, exc)
             return _UNREADABLE
         if destination is None:
@@ -129,7 +143,7 @@ class WebhookHandler:
         asked = False
         try:
             if guard.on_unknown is OnUnknown.CONFIRM:
-                destination.ready(self._clock())  # what is missing here costs no attempt: look before asking
+                destination.ready(self._clock())  # load secrets first, so a missing one costs no attempt
                 verdict = await self._confirm(lease, destination, body, guard)
                 if verdict is not None:
                     return verdict
@@ -142,13 +156,13 @@ class WebhookHandler:
         outcome = await self._send(lease, destination, request, guard, tries=tries)
         if call is not None:
             call.end(outcome)
-        # None: its lease seems to have run out meanwhile. What was found out is recorded all the same, if it can be.
+        # None means the lease has probably expired. Still try to record the confirm function's result.
         return ruled_out(outcome or OWN_FAULT) if asked else outcome
 
     def _trying(self, lease: Lease, destination: Compiled) -> Compiled | None:
-        """The destination, if this very delivery is to try it although it is disabled."""
+        """Return the destination if this delivery is its probe or it has just been enabled, otherwise None."""
         if lease.seq != destination.destination.probe_seq:
-            self._catalog.forget()  # it may have been chosen a moment ago
+            self._catalog.forget()  # the cache may predate the choice of probe
             found = self._catalog.destination(lease.destination)
             if found is None or (not found.enabled and lease.seq != found.destination.probe_seq):
                 return None
@@ -179,7 +193,7 @@ class WebhookHandler:
         if tries and not destination.enabled:
             delivered = outcome.kind is OutcomeKind.DELIVERED
             if outcome.disable_destination:
-                # It is disabled already: another 410 must not cost the delivery that tried it more than this attempt.
+                # The destination is already disabled. Another 410 must not dead-letter the probe.
                 outcome = replace(outcome, kind=OutcomeKind.RETRYABLE, disable_destination=False)
             try:
                 await self._on_tried(lease.destination, lease.seq, delivered)
@@ -189,14 +203,14 @@ class WebhookHandler:
             try:
                 await self._on_gone(lease.destination)
             except Exception:
-                # What the receiver said is worth more than this: the next 410 disables it.
+                # Recording the response matters more. The next 410 will disable the destination.
                 _log.exception("destination %s answered 410 Gone and could not be disabled", lease.destination)
         return outcome
 
     def request(
         self, lease: Lease, destination: Compiled, body: bytes, guard: LeaseGuard, call: tracing.Call | None = None
     ) -> Prepared:
-        """The request of this attempt. Raises :class:`SecretUnavailable`."""
+        """Build and sign the request for this attempt. Raises :class:`SecretUnavailable`."""
         now_us = self._clock()
         timestamp = now_us // 1_000_000
         template, signer = destination.ready(now_us)
@@ -219,7 +233,7 @@ class WebhookHandler:
         return template.request(values, body, partial(_before_write, guard), _HEAD_POINT)
 
     async def _confirm(self, lease: Lease, destination: Compiled, body: bytes, guard: LeaseGuard) -> Outcome | None:
-        """Ask whether an earlier attempt's effect is there; None means that it is not, and may be sent."""
+        """Call the confirm function. Return None if no earlier attempt took effect and the request can be sent."""
         confirm = self._confirms.get(destination.settings.confirm or "")
         if confirm is None:
             _log.error("destination %s: no confirm function of that name here", lease.destination)
@@ -241,15 +255,15 @@ class WebhookHandler:
 
 
 async def _nobody(destination_id: str, seq: int, delivered: bool) -> None:
-    """Nobody asked."""
+    """Ignore the probe result."""
 
 
 class _LeaseGone(Exception):
-    """The lease ended between the reservation and the write: another worker may have the next fence by now."""
+    """The lease expired before the request was written. Another worker may now own the delivery."""
 
 
 def _before_write(guard: LeaseGuard) -> None:
-    """The last moment at which nothing has been sent: connecting takes time, and a stopped process takes more."""
+    """Recheck the lease just before writing. It may have expired while connecting or while the process was paused."""
     hit("send.before")
     if not guard.holds():
         raise _LeaseGone

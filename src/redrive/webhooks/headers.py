@@ -1,7 +1,7 @@
-"""A destination's static headers: checked when they are configured, masked when they are shown.
+"""Validation and redaction of a destination's custom headers.
 
-A value of the form ``env:NAME`` or ``file:/path`` is a reference to a secret and is read when the request is
-made. Headers that carry credentials take a reference only, so that no row ever holds a credential.
+A value of the form ``env:NAME`` or ``file:/path`` is a secret reference, resolved when the request is built. Headers
+that carry credentials must use a reference, so that no credential is stored in the database.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from redrive.webhooks.secrets import (
 from redrive.webhooks.sender.request import received_name
 
 MAX_HEADERS = 32
-"""Most static headers of one destination."""
+"""Maximum number of custom headers per destination."""
 MAX_NAME = 128
 """Longest header name, in characters."""
 MAX_VALUE = 4096
 """Longest header value, in characters."""
 MAX_TOTAL = 16_384
-"""All names and values together, in characters."""
+"""Maximum combined length of all header names and values, in characters."""
 MASK = "***"
 
 Headers = tuple[tuple[str, str], ...]
@@ -59,14 +59,15 @@ RESERVED = frozenset(
         "redrive-attempt-id",
     }
 )
-"""Names that only the sender writes, in whatever spelling a receiver takes for them. They frame the message, promise
-something about the body (whose content type is the event's own), or identify the delivery."""
+"""Headers that only redrive sets, because they frame the message, describe the body or identify the delivery. Spellings
+that receivers treat as equivalent are reserved too.
+"""
 
 RESERVED_PREFIXES = ("webhook-", "redrive-", "proxy-")
-"""Later releases may write more of these. ``Webhook_Token`` is another name until one writes ``Webhook-Token``."""
+"""Prefixes reserved for future versions. They match hyphens only, so ``Webhook_Token`` is allowed."""
 
 SENSITIVE = frozenset({"authorization", "proxy-authorization", "cookie", "set-cookie", "x-api-key", "x-auth-token"})
-"""Names that always carry credentials; :func:`is_sensitive` knows more by their parts."""
+"""Headers that always carry credentials. :func:`is_sensitive` also matches on parts of a name."""
 
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")  # RFC 9110, 5.6.2
 _VALUE = re.compile(r"[\x21-\x7e](?:[\t\x20-\x7e]*[\x21-\x7e])?|")  # RFC 9110, 5.5, without obs-text
@@ -76,7 +77,7 @@ _HARMLESS_KEYS = frozenset({"idempotency-key", "routing-key", "partition-key", "
 
 
 def is_sensitive(name: str) -> bool:
-    """True if a header of this name carries credentials, as far as its name tells. Errs towards True."""
+    """Return whether the header name suggests a credential. Errs towards True."""
     lower = name.lower().replace("_", "-")
     segments = lower.split("-")
     if lower in SENSITIVE or _SUBSTRING.search(lower) or not _SEGMENTS.isdisjoint(segments):
@@ -85,16 +86,15 @@ def is_sensitive(name: str) -> bool:
 
 
 def is_reserved(name: str) -> bool:
-    """Whether a receiver could take a header of this name for one that only the sender writes."""
+    """Return whether a receiver could confuse this header with one that redrive sets."""
     return received_name(name) in RESERVED or name.lower().startswith(RESERVED_PREFIXES)
 
 
 def check_headers(headers: Mapping[str, str] | Iterable[tuple[str, str]]) -> Headers:
-    """The headers in their order, or :class:`InvalidInput` that names the header and never its value.
+    """Validate headers and return them in order. Raises :class:`InvalidInput`, which never includes a value.
 
-    Names are tokens (RFC 9110), each once whatever its case, and not reserved. Values are text of visible
-    ASCII, spaces and tabs, without white space at either end: no CR, LF, NUL or other control, no number or
-    object. A value that is a reference is checked as one. A sensitive header takes a reference only.
+    Names must be RFC 9110 tokens, unique ignoring case, and not reserved. Values must be strings of visible ASCII,
+    spaces and tabs, without leading or trailing whitespace. Sensitive headers must use a valid secret reference.
     """
     items = headers.items() if isinstance(headers, Mapping) else headers
     found: list[tuple[str, str]] = []
@@ -118,10 +118,10 @@ def check_headers(headers: Mapping[str, str] | Iterable[tuple[str, str]]) -> Hea
 def resolve_headers(
     headers: Iterable[tuple[str, str]], resolve: Callable[[SecretRef], Secret]
 ) -> list[tuple[bytes, bytes]]:
-    """Checked headers as they go on the wire, references read by ``resolve``.
+    """Encode validated headers for sending, resolving secret references with ``resolve``.
 
-    Raises :class:`SecretUnavailable` where a secret cannot be read, or holds what a header value may not
-    (a newline in the middle would be a second header). The message names the reference only.
+    Raises :class:`SecretUnavailable` if a secret is unreadable or is not a valid header value (a newline would inject a
+    second header). The error includes only the reference.
     """
     wire: list[tuple[bytes, bytes]] = []
     for name, value in headers:
@@ -137,14 +137,15 @@ def resolve_headers(
 
 
 def redact(headers: Iterable[tuple[str | bytes, str | bytes]]) -> list[tuple[str, str]]:
-    """Headers for a screen, a log or a document: values of sensitive ones, and values that look like
-    credentials under any name, are ``***``. A configured reference is shown: it is not the secret.
+    """Mask header values for display if the name is sensitive or the value looks like a credential.
+
+    Configured secret references are shown, since they reveal nothing.
     """
     shown: list[tuple[str, str]] = []
     for raw_name, raw_value in headers:
         name = raw_name.decode("latin-1") if isinstance(raw_name, bytes) else raw_name
         value = raw_value.decode("latin-1") if isinstance(raw_value, bytes) else raw_value
-        # Bytes come from a wire, where "env:" is just somebody's text.
+        # Bytes come from the network, where an "env:" prefix does not denote a reference.
         hidden = is_sensitive(name) or looks_like_literal(value)
         if hidden and isinstance(raw_value, str) and _is_ref(value):
             hidden = False

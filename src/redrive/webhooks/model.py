@@ -1,4 +1,4 @@
-"""A destination as stored."""
+"""The stored destination record."""
 
 from __future__ import annotations
 
@@ -15,9 +15,18 @@ from redrive.webhooks.url import parse_url
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """One destination as it stands. ``destination_id`` never changes and enters every delivery ID.
+    """A registered webhook destination.
 
-    ``receiver_duplicates`` counts the attempts whose answer said that the receiver had seen the delivery before.
+    Attributes:
+        destination_id: The permanent ``dst_`` ID, from which its delivery IDs are derived.
+        tenant: Tenant that owns the destination.
+        name: Name, unique within the tenant.
+        enabled: Whether deliveries are sent. They are held while it is disabled.
+        settings: URL, subscriptions, secrets and retry policy.
+        disabled_at: When it was disabled, in Unix microseconds.
+        disabled_why: Why it was disabled.
+        created_at: When it was registered, in Unix microseconds.
+        receiver_duplicates: Number of attempts that the receiver reported as duplicates.
     """
 
     destination_id: str
@@ -30,10 +39,10 @@ class Destination:
     created_at: int
     receiver_duplicates: int = 0
     probe_seq: int | None = None
-    """The delivery that tries it, while it is disabled."""
+    """Sequence number of the delivery that is probing the destination while it is disabled."""
 
     def as_dict(self) -> dict[str, Any]:
-        """For ``-o json``. The URL is shown without its path and query, which may hold a token."""
+        """Return a JSON-serializable dict. The URL's path and query are omitted because they may contain a token."""
         return {
             "destination_id": self.destination_id,
             "tenant": self.tenant,
@@ -49,7 +58,7 @@ class Destination:
 
 
 def load(tx: Tx, row: DestinationRow) -> Destination:
-    """A stored row as a destination."""
+    """Build a destination from its database row."""
     settings = DestinationSettings.from_json(
         row.settings,
         url=row.url,

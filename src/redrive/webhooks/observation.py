@@ -1,7 +1,6 @@
-"""What the sender saw of one HTTP exchange: a response head, or a failure in a named phase.
+"""The result of one HTTP exchange: a response, or a failure with the phase in which it occurred.
 
-This is the whole vocabulary between the sender, which talks to sockets, and the outcome table, which
-decides what it means.
+These types are the only interface between the sender and the outcome table that classifies its results.
 """
 
 from __future__ import annotations
@@ -11,47 +10,47 @@ from dataclasses import dataclass
 
 
 class Phase(enum.StrEnum):
-    """Where an exchange ended. The order is the order in which they happen."""
+    """The phase in which an HTTP exchange failed, in chronological order."""
 
     GUARD = "guard"
-    """The address guard refused the host or one of its addresses."""
+    """SSRF protection blocked the host or one of its addresses."""
     DNS = "dns"
     CONNECT = "connect"
     PROXY = "proxy"
     TLS = "tls"
     SEND = "send"
-    """The request write was called; no byte of a final response head has been parsed."""
+    """Writing the request has started, but no part of the final response has been parsed."""
     HEAD = "head"
-    """Part of a final response head arrived, and not all of it."""
+    """The final response's status line and headers arrived only in part."""
 
 
 class Fault(enum.StrEnum):
-    """How it ended."""
+    """The way in which an HTTP exchange failed."""
 
     REFUSED = "refused"
-    """Refused, unreachable, no such name, handshake or proxy refusal."""
+    """The host is unknown or unreachable, or the connection, TLS handshake or proxy tunnel was refused."""
     TIMEOUT = "timeout"
     LOST = "lost"
     """Reset or closed by the peer."""
     MALFORMED = "malformed"
-    """Bytes that are not an acceptable HTTP/1.1 response."""
+    """The peer did not send a valid HTTP/1.1 response."""
     FORBIDDEN = "forbidden"
     CERTIFICATE = "certificate"
-    """The peer's certificate was not acceptable, or it wanted one we could not give."""
+    """The peer's certificate is invalid, or it requires a client certificate that is missing or rejected."""
     OURS = "ours"
-    """Our own side: no file descriptors, our proxy unreachable, unusable key material."""
+    """A local problem, such as exhausted file descriptors, an unreachable proxy or unusable TLS files."""
 
 
 NO_SLOT = "pool"
-"""``Failure.detail`` when every connection that our own limits allow was busy until the deadline."""
+"""``Failure.detail`` for a timeout while waiting for a connection from the pool."""
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """An exchange without a full response head.
+    """An HTTP exchange that ended before the response headers were complete.
 
-    ``sent`` is False exactly when the request write was never called: the receiver has certainly not
-    seen this attempt. ``detail`` is a short bounded code (an errno name, an OpenSSL reason), never free text.
+    ``sent`` is False only if writing never started, so the receiver cannot have seen this attempt. ``detail`` is a
+    short code such as an errno name or OpenSSL reason, never free text.
     """
 
     phase: Phase
@@ -62,11 +61,10 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """A full final response head, and what could be read of its body within the cap and the deadline.
+    """A final response with as much of its body as could be read within the size limit and timeout.
 
-    ``headers`` keeps order and repetition; names are lower-case. ``truncated`` is True when the body
-    ended early, went over the cap, broke, ran into the total deadline, or was left unread since the head does not
-    say where it ends: the head stands all the same.
+    ``headers`` preserves order and duplicates, with lower-case names. ``truncated`` is True if the body was incomplete,
+    malformed, too large, timed out, or skipped because its length was ambiguous. The status still counts.
     """
 
     status: int
@@ -75,7 +73,7 @@ class Response:
     truncated: bool = False
 
     def header(self, name: bytes) -> bytes | None:
-        """The first value of ``name`` (lower-case), or None."""
+        """Return the first value of the header ``name`` (lower-case), or None."""
         for key, value in self.headers:
             if key == name:
                 return value

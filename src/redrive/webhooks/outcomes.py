@@ -1,12 +1,12 @@
-"""The outcome table: what an observed exchange means.
+"""Classification of HTTP responses and network failures into delivery outcomes.
 
-The default, which a destination can override:
+The defaults, which a destination can override:
 
 ======================================================  ============================================
-seen                                                    outcome
+result                                                  outcome
 ======================================================  ============================================
-2xx (or what the destination acknowledges with)         delivered, decided on the head alone
-other 2xx, where the destination names its own          unknown ``bad_response``
+2xx, or the statuses in ``acknowledge``                 delivered, regardless of the body
+2xx not in ``acknowledge``                              unknown ``bad_response``
 3xx                                                     permanent ``http_3xx``; never followed
 401, 403, 407                                           retryable ``credential_refused``
 408, 409, 423, 425                                      retryable ``http_4xx``
@@ -17,21 +17,22 @@ other 4xx                                               permanent ``http_4xx``
 other 5xx                                               retryable ``http_5xx``
 1xx as a final status, below 100, above 599             unknown ``bad_response``
 unsent: forbidden address                               permanent ``forbidden_address``
-unsent: unacceptable certificate                        permanent ``tls`` (retryable by choice)
+unsent: unacceptable certificate                        permanent ``tls`` (configurable)
 unsent: deadline                                        retryable ``timeout_unsent``
 unsent: name, connection, proxy, other TLS failure      retryable ``dns connect proxy tls``
-unsent: our own fault, no free connection of ours       deferred ``own_fault``; not charged
+unsent: local error or exhausted connection pool        deferred ``own_fault``; uses no attempt
 sent: deadline                                          unknown ``timeout_sent``
 sent: malformed response                                unknown ``bad_response``
 sent: anything else                                     unknown ``connection_lost``
 ======================================================  ============================================
 
-A certificate that is expired or for another name does not mend itself between two attempts, so it goes to
-quarantine at once, where a person sees it; a handshake that failed otherwise (reset, protocol alert) is
-retried within the budget. So is a refused credential: it says nothing of one payload, and counts against the
-destination, whose breaker keeps the others back until somebody has mended it. An answer says what the receiver
-wants next; a failure after sending says nothing, so it is never retryable, and a failure before it is never
-unknown. Whether the effect may be there all the same, as after a 500, is judged by :mod:`redrive.domain.effect`.
+An expired or mismatched certificate is unlikely to be fixed between attempts, so the delivery is dead-lettered
+immediately, where an operator will see it. Other handshake failures, such as resets and protocol alerts, are retried.
+Rejected credentials are retried too: they are unrelated to the payload and count towards the destination's circuit
+breaker, which holds back other deliveries until the credentials are fixed.
+
+A network failure after sending is never classified as retryable, and one before sending is never unknown.
+:mod:`redrive.domain.effect` decides whether a response such as a 500 may still have taken effect.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ from redrive.errors import InvalidInput
 from redrive.webhooks.observation import NO_SLOT, Failure, Fault, Observation, Phase, Response
 
 DUPLICATE_HEADER = "webhook-duplicate"
-"""A receiver that has seen the delivery ID before may answer with this header, value ``true``."""
+"""Response header that a receiver can set to ``true`` to report a duplicate delivery."""
 
 MAX_EXCERPT = 2000
 """Longest excerpt of a response body, in characters."""
@@ -73,14 +74,18 @@ _NO_MEANING = (OutcomeKind.UNKNOWN, Category.BAD_RESPONSE)
 
 @dataclass(frozen=True, slots=True)
 class OutcomeTable:
-    """One destination's outcome table. Built once; :meth:`classify` is total and pure.
+    """One destination's mapping from responses and failures to outcomes.
 
-    ``acknowledge`` are the statuses that mean delivered, as inclusive ranges. ``duplicate_status`` means
-    delivered too, and that the receiver had seen the delivery before. ``overrides`` maps a status to
-    ``delivered``, ``retryable``, ``permanent`` or ``unknown`` and wins over everything, 410's disabling of
-    the destination included. ``duplicate_header`` replaces :data:`DUPLICATE_HEADER`.
-    ``certificate`` is what an unacceptable certificate means: ``permanent`` or ``retryable``.
-    Raises :class:`InvalidInput`; 1xx statuses cannot be final and cannot be named.
+    Attributes:
+        acknowledge: Inclusive ranges of the statuses that count as delivered.
+        duplicate_status: A status that counts as delivered and reports a duplicate.
+        overrides: Maps a status to ``delivered``, ``retryable``, ``permanent`` or ``unknown``. Takes precedence over
+            all other rules, including disabling on 410.
+        duplicate_header: Response header that reports a duplicate.
+        certificate: Outcome of a certificate error: ``permanent`` or ``retryable``.
+
+    Raises:
+        InvalidInput: A setting is invalid. Statuses must be 200 to 599, since 1xx is never final.
     """
 
     acknowledge: tuple[tuple[int, int], ...] = ((200, 299),)
@@ -127,9 +132,10 @@ class OutcomeTable:
         duplicate_header: str = DUPLICATE_HEADER,
         certificate: str = "permanent",
     ) -> OutcomeTable:
-        """From configuration. ``acknowledge`` is ``"2xx"``, ``"200-204,409"``, ``[200, "202-204"]``; the
-        keys of ``overrides`` are a status, ``"404"``, ``"500-503"`` or ``"4xx"``, narrower ones winning.
-        Raises :class:`InvalidInput`.
+        """Create a table from configuration values, or raise :class:`InvalidInput`.
+
+        ``acknowledge`` accepts forms such as ``"2xx"``, ``"200-204,409"`` and ``[200, "202-204"]``. The keys of
+        ``overrides`` are statuses or ranges (``"404"``, ``"500-503"``, ``"4xx"``); the narrowest match applies.
         """
         items = acknowledge.split(",") if isinstance(acknowledge, str) else acknowledge
         spans = [(_span(key, "overrides"), kind) for key, kind in (overrides or {}).items()]
@@ -146,11 +152,13 @@ class OutcomeTable:
         )
 
     def classify(self, observation: Observation, now_us: int, excerpt_cap: int = 0) -> Outcome:
-        """What the exchange showed. Never raises.
+        """Return the outcome of an HTTP exchange. Has no side effects and never raises.
 
-        ``now_us`` is Unix time in microseconds, for a Retry-After that names a date. Retry-After is read for
-        every retryable or unknown answer. ``excerpt_cap`` is how many characters of the body of an answer
-        that did not deliver are kept, after redaction; 0 keeps none.
+        Args:
+            observation: The response or failure.
+            now_us: Unix time in microseconds, to interpret a Retry-After date. That header is read for every retryable
+                or unknown outcome.
+            excerpt_cap: Characters of an unsuccessful response's body to keep, after redaction.
         """
         if isinstance(observation, Failure):
             return self._failure(observation)
@@ -160,7 +168,7 @@ class OutcomeTable:
         duplicate = False
         for name, value in observation.headers:
             if name == b"retry-after":
-                # A repeated field is a list (RFC 9110, 5.3), and Retry-After is none: malformed.
+                # Repeated fields form a list (RFC 9110, 5.3), which makes Retry-After malformed.
                 said = value if said is None else said + b", " + value
             elif name == self._duplicate_name:
                 duplicate = duplicate or value.strip().lower() == b"true"
@@ -209,7 +217,7 @@ class OutcomeTable:
             return Outcome(self.certificate, Category.TLS)
         if fault is Fault.TIMEOUT:
             return Outcome(OutcomeKind.RETRYABLE, Category.TIMEOUT_UNSENT)
-        # SEND and HEAD without a write: a connection that was closed before its first byte.
+        # An unsent failure in SEND or HEAD means that the connection closed before the first write.
         return Outcome(OutcomeKind.RETRYABLE, _UNSENT.get(failure.phase, Category.CONNECT))
 
 
@@ -229,7 +237,7 @@ def _default(status: int) -> tuple[OutcomeKind, Category]:
         return kind, Category.HTTP_4XX
     if 500 <= status < 600:
         return OutcomeKind.RETRYABLE, Category.HTTP_5XX
-    # A 2xx that this destination does not acknowledge with, or no final status at all.
+    # A 2xx status outside `acknowledge`, or an invalid final status.
     return _NO_MEANING
 
 
@@ -300,19 +308,19 @@ _SECRETS = (
 
 
 def excerpt(body: bytes, cap: int) -> str | None:
-    """The beginning of a response body for a person to read, at most ``cap`` characters, or None if empty.
+    """Return up to ``cap`` redacted characters from the start of a response body, or None if it is empty.
 
-    Controls become spaces. Credentials by name or shape, e-mail addresses, long opaque runs and long numbers
-    become ``***``. It is a help and no guarantee: that is why it is off unless an operator turns it on.
+    Control characters become spaces. Credentials, email addresses, long opaque strings and long numbers become ``***``.
+    Redaction is best effort, so excerpts are off by default.
     """
     cap = min(cap, MAX_EXCERPT)
-    # Redacted before it is cut, so that no rule misses what the cut would halve.
+    # Redact before truncating to `cap`, so that a secret that spans the cut is still recognized.
     limit = 4 * cap + 1024
     text = _CONTROLS.sub(" ", body[:limit].decode("utf-8", "replace"))
     for pattern in _SECRETS:
         text = pattern.sub(r"\1***", text)
     if len(body) > limit:
-        # What the first cut halved is too short to be recognised, and may be within the cap by now.
+        # Drop any partial secret left by the first cut. Redaction may have moved it within the cap.
         text = text[:-64]
     text = text.strip()[:cap]
     return text or None

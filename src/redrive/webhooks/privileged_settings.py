@@ -1,8 +1,8 @@
-"""Which settings of a destination take an admin of all tenants.
+"""Destination settings that only an all-tenants admin may change.
 
-Secrets, headers and certificates are references to the server's own files and variables. Whoever could set them, and
-where they are sent, could read them. And what one destination of a credential scope answers keeps back all of them,
-whosever they are: whoever could join a scope could stop it.
+Secrets, headers and certificates refer to the server's files and environment variables, so a user who controls both
+them and the URL could read those values. Responses from one destination throttle its whole credential scope across
+tenants, so a user who can join a scope could block it.
 """
 
 from __future__ import annotations
@@ -17,18 +17,18 @@ _TRUSTED: Final = (
     *("secrets", "headers", "ca_file", "client_cert_file", "client_key_file"),
     *("proxy", "proxy_authorization", "confirm", "allow_http", "credential_scope"),
 )
-"""Settings that name files and variables of the server, weaken how it sends, or reach others' destinations."""
+"""Settings that refer to server files or variables, weaken transport security, or affect other tenants."""
 _SENT: Final = ("headers", "client_cert_file", "proxy_authorization")
-"""Of these, what reaches whoever stands at the URL."""
+"""Privileged settings whose values are sent with requests."""
 
 
 def may_set_all(actor: str) -> bool:
-    """Whether every setting is the actor's to make, secrets among them."""
+    """Return whether the actor may change every setting, including secrets."""
     return role_of(actor) is Role.ADMIN and tenants_of(actor) is None
 
 
 def permit_settings(actor: str, old: DestinationSettings, new: DestinationSettings) -> None:
-    """Raises :class:`Forbidden` for a change that is not the actor's to make; ``param`` is the setting's name."""
+    """Raise :class:`Forbidden`, with the setting as ``param``, if the actor may not make this change."""
     if may_set_all(actor):
         return
     for name in _TRUSTED:

@@ -1,4 +1,4 @@
-"""Trying a destination: one real request, signed and judged like any other, without a delivery on the ledger."""
+"""Test requests to a destination. They are signed and classified as usual, but create no delivery."""
 
 from __future__ import annotations
 
@@ -30,12 +30,18 @@ if TYPE_CHECKING:
 
 EVENT_TYPE: Final = "redrive.test"
 TESTED: Final = "destination.tested"
-"""The action of a test, in the audit: its target is the destination's ID, and ``after`` has ``ok`` and ``status``."""
+"""Audit action for a test request. The target is the destination ID; ``after`` contains ``ok`` and ``status``."""
 
 
 @dataclass(frozen=True, slots=True)
 class Tried:
-    """What became of one test request."""
+    """The result of a test request.
+
+    Attributes:
+        observation: The HTTP response or network failure.
+        outcome: Its classification under the destination's settings.
+        duration_us: Duration of the request, in microseconds.
+    """
 
     observation: Observation
     outcome: Outcome
@@ -43,11 +49,11 @@ class Tried:
 
     @property
     def delivered(self) -> bool:
-        """Whether the destination acknowledged it."""
+        """Whether the destination acknowledged the test request."""
         return self.outcome.kind is OutcomeKind.DELIVERED
 
     def as_dict(self) -> dict[str, Any]:
-        """As JSON takes it."""
+        """Return the result as a JSON-serializable dict."""
         failure = self.observation if isinstance(self.observation, Failure) else None
         return {
             "delivered": self.delivered,
@@ -63,21 +69,20 @@ class Tried:
 
 
 class _Nobodys(LeaseGuard):
-    """No lease stands behind a test: nobody can take it away."""
+    """Lease guard for test requests, which have no lease to lose."""
 
     def start(self) -> None:
-        """Nothing is charged."""
+        """Do nothing: a test does not count as an attempt."""
 
     def occupy(self, until: Awaitable[object]) -> None:
-        """There is no slot."""
+        """Do nothing: a test uses no worker slot."""
 
     def holds(self) -> bool:
-        """Always."""
         return True
 
 
 def test(ledger: Ledger, guard: AddressPolicy, destination: Destination, actor: str, reason: str | None) -> Tried:
-    """Send the test event and put on record what came of it. Raises as :func:`send`."""
+    """Send the test event and record the result in the audit log. Raises the same errors as :func:`send`."""
 
     def record(**facts: Any) -> None:
         target, after = destination.destination_id, json.dumps(facts)
@@ -106,7 +111,7 @@ def send(ledger: Ledger, guard: AddressPolicy, destination: Destination) -> Trie
 
 async def _exchange(catalog: Catalog, destination: Destination, compiled: Compiled) -> Tried:
     async def gone(destination_id: str) -> None:
-        """A test disables nothing."""
+        """Ignore 410 Gone: a test never disables a destination."""
 
     sender = Sender()
     try:
@@ -122,7 +127,7 @@ async def _exchange(catalog: Catalog, destination: Destination, compiled: Compil
 
 
 def _lease(destination: Destination, body: bytes) -> Lease:
-    """A delivery that is on no ledger: new IDs each time, so that no receiver takes it for one it knows."""
+    """Build an in-memory lease with random IDs, so that the receiver does not treat the test as a duplicate."""
     now = time.time_ns() // 1000
     return Lease(
         seq=0,

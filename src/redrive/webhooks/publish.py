@@ -1,4 +1,4 @@
-"""Publishing: one event, its frozen fan-out, one transaction."""
+"""Event validation and fan-out. An event and its deliveries are stored in one transaction."""
 
 from __future__ import annotations
 
@@ -27,9 +27,16 @@ _MAX_CONTENT_TYPE: Final = 200
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One event to publish. ``event_id`` is the producer's own, or ``UNIQUE``.
+    """An event to publish.
 
-    ``payload`` is bytes (sent as they are), text, or a JSON value. ``occurred_at`` is an aware datetime.
+    Attributes:
+        event_type: Event type, such as ``order.paid``.
+        payload: Request body. Bytes and strings are sent unchanged; other values are encoded as JSON.
+        event_id: Your idempotency key for the event, or ``UNIQUE`` to skip deduplication.
+        tenant: Tenant whose destinations receive the event.
+        scope: Scope within the tenant. Defaults to each destination's scope.
+        content_type: Value of the Content-Type header.
+        occurred_at: When the event happened, as a timezone-aware datetime.
     """
 
     event_type: str
@@ -42,7 +49,7 @@ class Event:
 
 
 def prepare(event: Event, max_payload_bytes: int) -> NewEvent:
-    """Check one event completely, before anything touches the ledger."""
+    """Validate and encode an event without accessing the ledger."""
     names = (event.event_type, event.tenant, event.scope)
     if all(type(name) is str or name is None for name in names):
         _check_known_names(*names)
@@ -85,11 +92,11 @@ def _check_names(event_type: object, tenant: object, scope: object) -> None:
 
 
 _check_known_names = lru_cache(maxsize=16_384)(_check_names)
-"""The same few names come with every event; only text is remembered, and a refusal never is."""
+"""Cached validation, since most events use the same few names. Only valid strings are cached."""
 
 
 def encode_body(payload: Any, *, is_json: bool) -> bytes:
-    """The bytes that every delivery of the event will carry. JSON given as bytes or text is checked, not rewritten."""
+    """Encode a payload as a request body. JSON passed as bytes or text is validated but not reformatted."""
     if isinstance(payload, bytes | bytearray | memoryview):
         body = bytes(payload)
     elif isinstance(payload, str):
@@ -106,7 +113,7 @@ def encode_body(payload: Any, *, is_json: bool) -> bytes:
 
 @lru_cache(maxsize=256)
 def is_json_type(text: object) -> bool:
-    """Whether a content type is JSON's. Raises :class:`InvalidInput` for what is none."""
+    """Return whether a content type denotes JSON. Raises :class:`InvalidInput` if it is malformed."""
     if (
         not isinstance(text, str)
         or not 0 < len(text) <= _MAX_CONTENT_TYPE
@@ -119,7 +126,7 @@ def is_json_type(text: object) -> bool:
 
 
 def fan_out_of(tx: Tx, event: NewEvent, fan_out: FanOut) -> list[NewDelivery]:
-    """One delivery for each destination that subscribes to the event."""
+    """Build one delivery for each destination that subscribes to the event."""
     return [
         NewDelivery(
             identity.webhook_delivery_id(event.tenant, event.event_id, subscriber.destination_id),
@@ -141,7 +148,7 @@ def fan_out_of(tx: Tx, event: NewEvent, fan_out: FanOut) -> list[NewDelivery]:
 
 
 def fanning_out(fan_out: FanOut) -> FanOutOf:
-    """The deliveries of events, for a ledger that asks for them in its transaction."""
+    """Return the callback that the ledger calls in its transaction to build each event's deliveries."""
 
     def deliveries_of(tx: Tx, events: Sequence[NewEvent]) -> list[list[NewDelivery]]:
         fan_out.refresh(tx)

@@ -1,4 +1,4 @@
-"""One JSON Schema, compiled. Loaded only where there is one, since the library behind it is slow to load."""
+"""JSON Schema compilation. Imported on demand because jsonschema is slow to load."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ DIALECT = "https://json-schema.org/draft/2020-12/schema"
 _PLAIN = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")
 _NAMES = ("properties", "dependentSchemas", "dependentRequired")
 _PROBES: tuple[object, ...] = (None, True, 0, "", [], {}, [[]], {"a": {}})
-# What validation itself can run into: float(10**400), a schema that recurses, a pattern too large.
+# Raised by validation itself, for example on float(10**400), infinite recursion or an oversized pattern.
 _UNCHECKABLE = (ArithmeticError, RecursionError, ValueError)
 
 
 def _multiple_of(validator: Any, divisor: Any, value: Any, schema: Any) -> Iterator[ValidationError]:
-    """``multipleOf`` over the decimals that were written: 19.99 is a multiple of 0.01, which it is not in binary."""
+    """Check ``multipleOf`` in exact decimal arithmetic. In floating point, 19.99 is not a multiple of 0.01."""
     if validator.is_type(value, "number") and (Fraction(str(value)) / Fraction(str(divisor))).denominator != 1:
         yield ValidationError(f"{value!r} is not a multiple of {divisor}")
 
@@ -36,7 +36,7 @@ _Validator = extend(Draft202012Validator, {"multipleOf": _multiple_of})  # type:
 
 
 class Schema:
-    """Says of a payload what :meth:`Schemas.check` says."""
+    """A compiled JSON Schema. See :meth:`Schemas.check` for the format of its errors."""
 
     __slots__ = ("_known", "_validator")
 
@@ -74,7 +74,7 @@ class Schema:
                 _refuse("the schema recurses without end")
 
     def check(self, body: bytes) -> str | None:
-        """None, or where the payload is not what the schema allows."""
+        """Return None if the payload is valid, otherwise the location of the error."""
         try:
             value = parse_json_bytes(body, unique_keys=True)
         except PayloadInvalid:
@@ -105,7 +105,7 @@ class Schema:
 
 
 def _load(schema: Mapping[str, Any] | bool | str | bytes) -> Mapping[str, Any] | bool:
-    """A private copy of the schema as strict JSON: later changes to the caller's own change nothing here."""
+    """Return a strict JSON copy of the schema, so that the caller's later changes have no effect."""
     if isinstance(schema, (str, bytes)):
         raw = schema.encode("utf-8", "replace") if isinstance(schema, str) else schema
     else:
@@ -125,7 +125,7 @@ def _load(schema: Mapping[str, Any] | bool | str | bytes) -> Mapping[str, Any] |
 
 
 def _names(resource: Resource[Any], registry: Registry[Any]) -> Iterator[str]:
-    """Every property name the schema mentions; on the way references are resolved and patterns compiled."""
+    """Yield every property name in the schema, checking its references and patterns along the way."""
     resolver = registry.resolver_with_root(resource)
     pending = [(resource, resolver)]
     while pending:

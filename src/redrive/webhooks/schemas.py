@@ -1,7 +1,7 @@
-"""Optional JSON Schemas per event type: an invalid payload never leaves.
+"""Optional JSON Schemas per event type. A payload that fails validation is never sent.
 
-JSON Schema Draft 2020-12. References resolve inside the schema itself and nowhere else: nothing is ever
-fetched. ``format`` is an annotation, as the draft has it.
+Schemas use Draft 2020-12, in which ``format`` is only an annotation. References must resolve within the schema; nothing
+is fetched.
 """
 
 from __future__ import annotations
@@ -26,10 +26,10 @@ class Schemas:
         self._compiled: dict[str, Schema] = {}
 
     def register(self, event_type: str, schema: Mapping[str, Any] | bool | str | bytes) -> None:
-        """Compile a schema (a value, or its JSON text) for an event type, replacing an earlier one.
+        """Compile a schema, given as a value or JSON text, for an event type. Replaces any previous schema.
 
-        Raises :class:`InvalidInput` for something that is not a Draft 2020-12 schema, a reference that leads
-        outside or nowhere, a pattern that is not a regular expression, or a recursion without end.
+        Raises :class:`InvalidInput` if it is not a Draft 2020-12 schema, has an external or unresolvable reference or
+        an invalid pattern, or recurses infinitely.
         """
         from redrive.webhooks.schema import Schema
 
@@ -40,17 +40,17 @@ class Schemas:
         return event_type in self._compiled
 
     def check(self, event_type: str, body: bytes) -> str | None:
-        """None if the payload is what its schema allows or has no schema; else where it is not, and why.
+        """Return None if the payload is valid or has no schema, otherwise a description of the error. Never raises.
 
-        For example ``$.items[3].price: minimum``: a bounded path and the keyword that failed, never a value.
-        Names of properties are shown where the schema itself names them, others as ``*``. A payload that
-        is not strict JSON, or that has a key twice, fails as ``$: not JSON``. Never raises.
+        The description has a path of limited length and the failed keyword, such as ``$.items[3].price: minimum``. It
+        never includes payload values, and property names that are not in the schema appear as ``*``. Invalid JSON and
+        duplicate keys give ``$: not JSON``.
         """
         compiled = self._compiled.get(event_type)
         return None if compiled is None else compiled.check(body)
 
     def refuse_invalid(self, events: Iterable[NewEvent]) -> None:
-        """Raises :class:`PayloadInvalid` for the first event whose payload its schema does not allow."""
+        """Raise :class:`PayloadInvalid` for the first event whose payload does not match its schema."""
         for event in events:
             where = self.check(event.event_type, event.payload)
             if where is not None:

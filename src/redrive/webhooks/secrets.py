@@ -1,7 +1,7 @@
-"""Secrets by reference: ``env:NAME`` or ``file:/absolute/path``.
+"""Secret references: ``env:NAME`` or ``file:/absolute/path``.
 
-A ledger row, a log line, an error or a screen holds the reference and never what it refers to. The value
-is read when it is needed, and lives only inside :class:`Secret`, which does not print itself.
+The ledger, logs, errors and console only ever contain the reference. The value is read on demand and wrapped in
+:class:`Secret`, which masks it when printed.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput, RedriveError
 
 MAX_SECRET_BYTES = 16_384
-"""Longest secret that is read, in bytes."""
+"""Maximum size of a secret, in bytes."""
 
 TTL_S = 1.0
-"""How long a secret is used before it is read again, in seconds: a rotated one takes effect within it."""
+"""Seconds for which a secret is cached. A rotated secret takes effect within this time."""
 
 _ENV_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,127}")
 _LITERAL = re.compile(r"whs(?:ec|k)_|-----BEGIN|^(?:bearer|basic) +[A-Za-z0-9._~+/=-]{16,}", re.IGNORECASE)
@@ -33,7 +33,7 @@ _HINT = "give a reference: env:NAME or file:/absolute/path"
 
 
 class SecretUnavailable(RedriveError):
-    """A secret cannot be read now. Ours to mend: nothing was sent, no attempt is charged."""
+    """A secret cannot be read on this host. Nothing was sent, and it does not count as an attempt."""
 
     code = "secret_unavailable"
     http_status = 503
@@ -41,7 +41,7 @@ class SecretUnavailable(RedriveError):
 
 @dataclass(frozen=True, slots=True)
 class SecretRef:
-    """Where a secret is. Safe to store and to print: ``str(ref)`` is what :func:`parse_ref` took."""
+    """The location of a secret, safe to store and print. ``str(ref)`` is the inverse of :func:`parse_ref`."""
 
     kind: Literal["env", "file"]
     name: str
@@ -51,7 +51,7 @@ class SecretRef:
 
 
 class Secret:
-    """Bytes that do not print, pickle, format or hash themselves. ``reveal()`` gives them."""
+    """A secret value that is masked when printed and cannot be pickled or hashed. Read it with ``reveal()``."""
 
     __slots__ = ("_value",)
 
@@ -59,7 +59,7 @@ class Secret:
         self._value = value
 
     def reveal(self) -> bytes:
-        """The secret itself: for a signature or a header on the wire, and nothing else."""
+        """Return the secret's value. Use it only for signing and in outgoing headers."""
         return self._value
 
     def __eq__(self, other: object) -> bool:
@@ -73,20 +73,20 @@ class Secret:
 
 
 def looks_like_ref(text: str) -> bool:
-    """True if the text is meant as a reference: it begins with ``env:`` or ``file:``."""
+    """Return whether the text starts with ``env:`` or ``file:``."""
     return text.startswith(("env:", "file:"))
 
 
 def looks_like_literal(text: str) -> bool:
-    """True if the text looks like a secret itself: a signing secret, a PEM key, an HTTP credential."""
+    """Return whether the text looks like an actual signing secret, PEM key or HTTP credential."""
     return _LITERAL.search(text) is not None
 
 
 def parse_ref(text: str, param: str = "secret") -> SecretRef:
-    """A reference, or :class:`InvalidInput`, which never repeats the text: it may be the secret itself.
+    """Parse a secret reference. Raises :class:`InvalidInput` without quoting the text, which may be a secret.
 
-    ``env:NAME`` takes letters, digits and ``_``. ``file:PATH`` takes an absolute path, since workers, console
-    and command line run in different directories. No other scheme, and nothing that looks like a secret.
+    ``env:NAME`` allows letters, digits and ``_``. ``file:PATH`` must be absolute, because workers, the console and the
+    CLI run in different directories. Other schemes and text that looks like a secret are rejected.
     """
     if not isinstance(text, str):
         raise InvalidInput(f"a secret reference must be text, not {type(text).__name__}", param=param)
@@ -109,10 +109,10 @@ def parse_ref(text: str, param: str = "secret") -> SecretRef:
 
 
 def resolve(ref: SecretRef, environ: Mapping[str, str] | None = None) -> Secret:
-    """Read a secret now. Raises :class:`SecretUnavailable`, which names the reference only.
+    """Read a secret. Raises :class:`SecretUnavailable`, which includes only the reference.
 
-    Space and line ends around it are dropped, and a file's byte-order mark: editors and shells add them. A file must be
-    a regular one (a pipe would block) of at most :data:`MAX_SECRET_BYTES`; an empty secret is as good as none.
+    Surrounding whitespace and a file's byte-order mark are removed, since editors and shells add them. The secret must
+    be non-empty and at most :data:`MAX_SECRET_BYTES`. A file must be a regular file, because a pipe would block.
     """
     if ref.kind == "env":
         text = (os.environ if environ is None else environ).get(ref.name)
@@ -130,10 +130,10 @@ def resolve(ref: SecretRef, environ: Mapping[str, str] | None = None) -> Secret:
 
 
 class SecretCache:
-    """:func:`resolve`, at most once per :data:`TTL_S` and reference.
+    """Cache that reads each secret at most once per :data:`TTL_S`. Failures are not cached.
 
-    While a secret's bytes do not change the same :class:`Secret` object comes back, so that what was
-    prepared from it (a signer) can be kept as long as the object is the same. Failures are not kept.
+    The same :class:`Secret` object is returned until the value changes, so callers can compare by identity to decide
+    whether to rebuild a signer.
     """
 
     __slots__ = ("_clock", "_environ", "_held", "_ttl_s")
@@ -151,7 +151,7 @@ class SecretCache:
         self._held: dict[SecretRef, tuple[float, Secret]] = {}
 
     def resolve(self, ref: SecretRef) -> Secret:
-        """As :func:`resolve`, and never older than the TTL. A secret that went away raises."""
+        """Return the secret, rereading it after the TTL. Raises :class:`SecretUnavailable` if it is unreadable."""
         now = self._clock()
         held = self._held.get(ref)
         if held is not None and now < held[0]:
@@ -174,7 +174,7 @@ def _read(ref: SecretRef) -> bytes:
     try:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
             raise _unavailable(ref, "is not a regular file")
-        # Two more than the bound: room for the newline, and for seeing that there is more.
+        # Read past the limit to allow for a line ending and to detect an oversized file.
         with os.fdopen(descriptor, "rb", closefd=False) as file:
             return file.read(MAX_SECRET_BYTES + 3)
     except OSError as error:

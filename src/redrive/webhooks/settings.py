@@ -1,6 +1,6 @@
-"""What one destination is configured to be: checked once, stored as JSON, compiled for use.
+"""Destination settings, validated on creation and stored as JSON.
 
-Nothing here holds a secret: secrets and sensitive headers are references (``env:NAME``, ``file:PATH``).
+Secrets and sensitive headers are stored only as references (``env:NAME``, ``file:PATH``).
 """
 
 from __future__ import annotations
@@ -30,7 +30,12 @@ MAX_FILTERS: Final = 64
 
 @dataclass(frozen=True, slots=True)
 class SigningSecret:
-    """One signing secret, by reference. After ``until`` (microseconds UTC) it no longer signs."""
+    """A reference to a webhook signing secret.
+
+    Attributes:
+        ref: ``env:NAME`` or ``file:/absolute/path``.
+        until: Unix time in microseconds at which the secret stops being used. None means no expiry.
+    """
 
     ref: str
     until: int | None = None
@@ -38,13 +43,36 @@ class SigningSecret:
 
 @dataclass(frozen=True, slots=True)
 class DestinationSettings:
-    """A destination, as an operator describes it. Raises :class:`InvalidInput` for what cannot work.
+    """The configuration of a webhook destination.
 
-    ``event_types`` are filters (``order.paid``, ``order.*``, ``*``); none means all. ``secrets`` sign, newest first.
-    ``acknowledge`` are the statuses that mean delivered; ``overrides`` change what others mean.
-    ``policy.on_unknown`` says what follows when the effect may have happened; for ``confirm``, ``confirm`` names the
-    function registered with ``Redrive.confirm``. ``excerpt`` keeps that many redacted characters of the
-    body of an answer that did not deliver (0, the default, keeps none). Timeouts are seconds.
+    Attributes:
+        url: URL that receives the POST requests.
+        event_types: Up to 64 filters, such as ``order.paid``, ``order.*`` or ``*``. Empty means all events.
+        scope: Scope assigned to deliveries whose event has none.
+        policy: Retry policy. ``policy.on_unknown`` controls attempts that may have taken effect.
+        timeouts: Request timeouts, in seconds.
+        headers: Custom headers as (name, value) pairs. Credentials must be secret references.
+        secrets: Up to 8 signing secrets, newest first. Without any, requests are unsigned.
+        acknowledge: Statuses that count as delivered, such as ``2xx`` or ``200-204,409``.
+        duplicate_status: A status that counts as delivered and reports a duplicate.
+        duplicate_header: Response header that reports a duplicate when its value is ``true``.
+        overrides: (status or range, outcome) pairs, such as ``("404", "retryable")``.
+        certificate: Outcome of a TLS certificate error: ``permanent`` or ``retryable``.
+        confirm: Name of a function registered with ``Redrive.confirm``. Required if ``policy.on_unknown`` is
+            ``confirm``.
+        allow_http: Allow a plain HTTP URL. The SSRF policy must allow it too.
+        ca_file: Absolute path of a CA bundle to use instead of the system's.
+        client_cert_file: Absolute path of the client certificate for mutual TLS.
+        client_key_file: Absolute path of the client certificate's private key.
+        proxy: HTTP CONNECT proxy, as ``host:port``.
+        proxy_authorization: Secret reference for the Proxy-Authorization header.
+        excerpt: Characters of an unsuccessful response's body to store after redaction, from 0 to 1,000.
+        max_response_body: Maximum bytes of a response body to read, up to 16 MiB.
+        credential_scope: Name shared by destinations that use one account at the receiver and are rate limited
+            together.
+
+    Raises:
+        InvalidInput: A setting is invalid.
     """
 
     url: str
@@ -109,11 +137,11 @@ class DestinationSettings:
             raise InvalidInput("max_response_body must be 0 to 16 MiB", param="max_response_body")
 
     def filters(self) -> tuple[EventFilter, ...]:
-        """The event types this destination subscribes to; none given means every one."""
+        """Return the parsed event type filters. The default matches all events."""
         return filters_of(self.event_types)
 
     def table(self) -> OutcomeTable:
-        """What each answer means here."""
+        """Build the table that maps this destination's responses to outcomes."""
         return OutcomeTable.build(
             self.acknowledge,
             self.duplicate_status,
@@ -123,17 +151,17 @@ class DestinationSettings:
         )
 
     def target(self, guard: AddressPolicy) -> Target:
-        """The parsed URL, after the address guard's create-time check."""
+        """Parse the URL and check it against the SSRF policy. Raises ``ForbiddenAddress`` if it is blocked."""
         target = parse_url(self.url)
         replace(guard, allow_http=guard.allow_http and self.allow_http).check_target(target)
         return target
 
     def tls(self) -> Tls:
-        """Key material, by path."""
+        """Return the paths of the CA bundle, client certificate and client key."""
         return Tls(self.ca_file, self.client_cert_file, self.client_key_file)
 
     def proxy_address(self, authorization: bytes | None = None) -> Proxy | None:
-        """The CONNECT proxy, from ``host:port``."""
+        """Return the parsed ``proxy`` setting, or None if it is not set."""
         if self.proxy is None:
             return None
         host, _, port = self.proxy.rpartition(":")
@@ -142,18 +170,18 @@ class DestinationSettings:
         return Proxy(host.strip("[]"), int(port), authorization)
 
     def to_json(self) -> str:
-        """As stored: everything but the URL and the scope, which have their own columns."""
+        """Serialize the settings for storage, except the URL, scope and event types, which are stored separately."""
         data = asdict(self)
         for name in ("url", "scope", "event_types"):
             del data[name]
         if self.credential_scope is None:
-            del data["credential_scope"]  # a release that does not know it can go on using the destination
+            del data["credential_scope"]  # keeps the destination readable by older versions
         data["policy"] = json.loads(self.policy.spec())
         return json.dumps(data, sort_keys=True, separators=(",", ":"))
 
     @classmethod
     def from_json(cls, text: str, *, url: str, scope: str | None, event_types: tuple[str, ...]) -> Self:
-        """As :meth:`to_json` stored it."""
+        """Load settings stored by :meth:`to_json`."""
         data: dict[str, Any] = json.loads(text)
         known = {f.name for f in fields(cls)}
         unknown = sorted(set(data) - known)
@@ -161,30 +189,28 @@ class DestinationSettings:
             raise InvalidInput(f"a stored destination has settings this release does not know: {unknown}")
         data["policy"] = Policy.from_spec(json.dumps(data["policy"]))
         data["timeouts"] = Timeouts(**data["timeouts"])
-        # Earlier releases took names that some receivers mix up with the sender's own (Webhook_Id).
+        # Older versions allowed names that some receivers confuse with reserved headers, such as Webhook_Id.
         data["headers"] = tuple((name, value) for name, value in data["headers"] if not is_reserved(name))
         data["overrides"] = tuple((status, kind) for status, kind in data["overrides"])
         data["secrets"] = tuple(SigningSecret(**item) for item in data["secrets"])
         return cls(url=url, scope=scope, event_types=event_types, **data)
 
     def digest(self) -> str:
-        """Names this state of the settings, for whoever changes them next."""
+        """Return a hash of the settings, used to detect concurrent updates."""
         state = (self.to_json(), self.url, self.scope, self.event_types)
         return hashlib.sha256(repr(state).encode()).hexdigest()[:24]
 
     def public(self) -> Mapping[str, Any]:
-        """For a screen or a log: references are shown, they are not secrets."""
+        """Return the settings for display or logging. Secrets appear only as references."""
         data: dict[str, Any] = json.loads(self.to_json())
         return {"event_types": list(self.event_types) or ["*"], "scope": self.scope, **data}
 
 
 def filters_of(event_types: Sequence[str]) -> tuple[EventFilter, ...]:
-    """What a destination subscribes to; none given means every event type."""
+    """Parse event type filters. An empty list matches all events."""
     return tuple(EventFilter.parse(text) for text in event_types or ("*",))
 
 
 def policy_of(settings: str) -> Policy:
-    """The policy in a stored destination's settings, whatever else a newer release has put there: publishing to a
-    tenant must not fail because of what only a sender needs.
-    """
+    """Extract the retry policy from stored settings, so that fields added by newer versions cannot break publishing."""
     return Policy.from_spec(json.dumps(json.loads(settings)["policy"]))

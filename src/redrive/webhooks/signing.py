@@ -1,9 +1,12 @@
-"""Standard Webhooks signatures: made for every request, and checked by whoever receives one.
+"""Standard Webhooks signing and verification.
 
-The signed bytes are ``id.timestamp.body``. ``whsec_`` secrets make ``v1`` (HMAC-SHA256). ``whsk_`` keys (ed25519) make
-``v2a``, over the SHA-256 of ``endpoint.id.timestamp.body``, and beside it ``v1a`` over the plain bytes, which the
-specification has withdrawn and earlier receivers may verify. The header is a space-separated list, so that an old and a
-new secret both sign during a rotation. The body is signed as the bytes that are sent, never as a value written anew.
+The signed content is ``id.timestamp.body``, using the exact body bytes that are sent.
+
+- ``whsec_`` secrets produce ``v1`` signatures (HMAC-SHA256).
+- ``whsk_`` keys (Ed25519) produce ``v2a``, over the SHA-256 of ``endpoint.id.timestamp.body``. They also produce
+  ``v1a`` over the plain content, which the specification has withdrawn but older receivers may verify.
+
+The header is a space-separated list, so that the old and new secrets can both sign during a rotation.
 """
 
 from __future__ import annotations
@@ -30,7 +33,7 @@ PUBLIC_PREFIX = "whpk_"
 MIN_KEY_BYTES = 24
 MAX_KEY_BYTES = 64
 MAX_SECRETS = 8
-"""Most secrets of one destination: each adds a signature to every request."""
+"""Maximum number of secrets per destination. Each adds a signature to every request."""
 TOLERANCE_S = 300
 """How far a timestamp may be from the receiver's clock, in seconds."""
 
@@ -54,7 +57,12 @@ Reason = Literal[
 
 
 class SignatureInvalid(RedriveError):
-    """A received request does not carry an acceptable signature. ``reason`` is a bounded code."""
+    """A received webhook failed signature verification.
+
+    Attributes:
+        reason: ``missing_header``, ``malformed_id``, ``malformed_timestamp``, ``too_old``, ``too_new``,
+            ``malformed_signature`` or ``no_match``.
+    """
 
     code = "signature_invalid"
     http_status = 401
@@ -65,11 +73,15 @@ class SignatureInvalid(RedriveError):
 
 
 class Signer:
-    """Signs with one or several secrets, newest first. Keys are decoded once, here.
+    """Signs webhooks with one or more secrets, which are decoded once.
 
-    Takes ``whsec_`` or ``whsk_`` secrets. An unusable one raises :class:`InvalidInput`, without any of it.
-    ``endpoint_id`` is the receiver's, without a full stop: a ``v2a`` signature holds for that one alone, and there is
-    none without.
+    Args:
+        newest_first: ``whsec_`` secrets or ``whsk_`` private keys.
+        endpoint_id: The receiver's ID, without dots. Required for ``v2a`` signatures, which are valid only for that
+            receiver.
+
+    Raises:
+        InvalidInput: A secret is invalid. The error never includes the secret.
     """
 
     __slots__ = ("_signs",)
@@ -81,12 +93,12 @@ class Signer:
         self._signs = [_signature_maker(_text(secret), endpoint) for secret in newest_first]
 
     def sign(self, webhook_id: str, timestamp: int, body: bytes) -> str:
-        """The ``webhook-signature`` header's value.
+        """Return the value of the ``webhook-signature`` header.
 
-        ``webhook_id`` is visible ASCII without a full stop. ``timestamp`` is Unix time in whole seconds: a
-        float, a boolean or a datetime raises :class:`InvalidInput`, as does an epoch in milliseconds.
+        ``webhook_id`` must be visible ASCII without dots, and ``timestamp`` must be Unix time in whole seconds. A
+        float, boolean, datetime or time in milliseconds raises :class:`InvalidInput`.
         """
-        # The type is exact: True is an int, and a datetime's own epoch depends on its zone.
+        # Check the exact type: bool is a subclass of int, and converting a datetime depends on its time zone.
         if type(timestamp) is not int or not 0 <= timestamp <= _MAX_TIMESTAMP:
             raise InvalidInput("a timestamp is Unix time in whole seconds", param="timestamp")
         if type(webhook_id) is not str or not _ID.fullmatch(webhook_id):
@@ -112,13 +124,21 @@ def verify(
     tolerance_s: int = TOLERANCE_S,
     endpoint_id: str | None = None,
 ) -> None:
-    """For receivers: return if one of the keys signed the request, else raise :class:`SignatureInvalid`.
+    """Verify a webhook's signature using constant-time comparison.
 
-    ``keys`` are ``whsec_`` secrets or ``whpk_`` public keys (``whsk_`` keys verify too). ``headers`` are
-    the request's, in any case. ``body`` is the raw bytes as received, before any parsing. ``now`` is Unix
-    time in seconds, for example ``time.time()``. With the ``endpoint_id`` that the sender gave you (its ``dst_`` ID), a
-    public key verifies ``v2a`` signatures, and without one ``v1a``. Comparison takes constant time. Verifying is not
-    deduplicating: remember ``webhook-id`` for that.
+    This does not detect duplicates; store ``webhook-id`` for that.
+
+    Args:
+        keys: ``whsec_`` secrets, ``whpk_`` public keys or ``whsk_`` private keys. Any one may match.
+        headers: Request headers. Names are case-insensitive.
+        body: The raw request body, before any parsing.
+        now: Unix time in seconds, such as ``time.time()``.
+        tolerance_s: Maximum difference between the request's timestamp and ``now``, in seconds.
+        endpoint_id: Your ``dst_`` ID. A public key verifies ``v2a`` signatures with it and ``v1a`` without it.
+
+    Raises:
+        SignatureInvalid: Verification failed.
+        InvalidInput: A key or the endpoint ID is invalid.
     """
     wanted = [keys] if isinstance(keys, (Secret, str)) else list(keys)
     endpoint = None if endpoint_id is None else _endpoint(endpoint_id)
@@ -130,12 +150,12 @@ def verify(
     if not (webhook_id and timestamp and signature):
         missing = " and no ".join(name for name in HEADERS if not lower.get(name))
         raise SignatureInvalid("missing_header", f"the request has no {missing}")
-    # A full stop in the ID would let one signed request be cut into another ID, time and body.
+    # A dot in the ID would let the signed content be split into a different ID, timestamp and body.
     if not _ID.fullmatch(webhook_id):
         raise SignatureInvalid("malformed_id", "webhook-id is not visible ASCII without a full stop")
     if not _DIGITS.fullmatch(timestamp):
         raise SignatureInvalid("malformed_timestamp", "webhook-timestamp is not Unix time in seconds")
-    # Negated comparisons: a NaN clock must refuse, not accept.
+    # The comparisons are negated so that a NaN time is rejected.
     age = now - int(timestamp)
     if not age <= tolerance_s:
         raise SignatureInvalid("too_old", f"webhook-timestamp is {age:.0f} s old, over {tolerance_s} s", hint=_CLOCK)
@@ -153,12 +173,12 @@ def verify(
 
 
 def generate_secret() -> str:
-    """A new ``whsec_`` secret of 32 random bytes."""
+    """Generate a ``whsec_`` signing secret from 32 random bytes."""
     return HMAC_PREFIX + _b64(secrets.token_bytes(32))
 
 
 def generate_keypair() -> tuple[str, str]:
-    """A new ed25519 pair: the ``whsk_`` private key and the ``whpk_`` public key, of 32 bytes each."""
+    """Generate an Ed25519 key pair and return (``whsk_`` private key, ``whpk_`` public key), 32 bytes each."""
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
     private = Ed25519PrivateKey.generate()
@@ -167,7 +187,7 @@ def generate_keypair() -> tuple[str, str]:
 
 
 def public_key(secret: Secret | str) -> str:
-    """The ``whpk_`` key that verifies what a ``whsk_`` key signs. Raises :class:`InvalidInput`."""
+    """Return the ``whpk_`` public key of a ``whsk_`` private key. Raises :class:`InvalidInput` for other input."""
     text = _text(secret)
     if not text.startswith(PRIVATE_PREFIX):
         _refuse("only a whsk_ key has a public key")
@@ -175,7 +195,7 @@ def public_key(secret: Secret | str) -> str:
 
 
 def _endpoint(endpoint_id: str) -> bytes:
-    """An endpoint's ID as it begins what is signed."""
+    """Encode an endpoint ID as the prefix of the signed content."""
     if not _ID.fullmatch(endpoint_id):
         raise InvalidInput("an endpoint ID is visible ASCII without a full stop", param="endpoint_id")
     return endpoint_id.encode("ascii") + b"."
@@ -185,8 +205,8 @@ def _signature_maker(text: str, endpoint: bytes | None) -> Callable[[bytes], str
     if text.startswith(HMAC_PREFIX):
         key = _hmac_key(text)
         encode = b2a_base64
-        # RFC 2104 with both keyed states prepared: hmac.digest lets go of the interpreter lock at every call, and
-        # taking it back from a busy writer thread costs several times the hash.
+        # HMAC (RFC 2104) with both keyed states precomputed. hmac.digest releases the GIL on every call, and
+        # reacquiring it from a busy writer thread costs several times as much as the hash.
         inner, outer = (hashlib.sha256(bytes(b ^ pad for b in key.ljust(64, b"\0"))) for pad in (0x36, 0x5C))
 
         def v1(signed: bytes) -> str:
@@ -301,7 +321,7 @@ def _refuse_unprefixed(text: str) -> NoReturn:
 def _text(secret: Secret | str) -> str:
     if isinstance(secret, Secret):
         raw = secret.reveal()
-        # Asked first: a UnicodeDecodeError carries the bytes along.
+        # Check before decoding, because a UnicodeDecodeError would contain the secret.
         if not raw.isascii():
             _refuse("a signing secret is ASCII text")
         return raw.decode("ascii")

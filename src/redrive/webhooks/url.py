@@ -1,9 +1,8 @@
-"""A destination's URL, parsed once and strictly.
+r"""Strict parsing of destination URLs.
 
-URL parsers disagree about malformed input (``http://127.0.0.1\\@a.example``), and a check made by one
-parser says nothing about a connection made by another. So there is one, it refuses whatever is unusual, and
-what it returned is what is judged, dialled and sent. No error repeats any part of a refused URL: it may
-hold credentials.
+URL parsers disagree about malformed input such as ``http://127.0.0.1\@a.example``, so checking with one parser and
+connecting with another is unsafe. This parser rejects anything unusual, and its result is used for the SSRF check, the
+connection and the request. Errors never quote the URL, which may contain credentials.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ _PORT = re.compile(r"[0-9]{1,5}")
 # RFC 3986, 3.3 and 3.4: pchar and "/". The query adds "?", and [ ] | because frameworks use them bare.
 _PATH = re.compile(r"(?:[A-Za-z0-9\-._~!$&'()*+,;=:@/]|%[0-9A-Fa-f]{2})*")
 _QUERY = re.compile(r"(?:[A-Za-z0-9\-._~!$&'()*+,;=:@/?\[\]|]|%[0-9A-Fa-f]{2})*")
-# RFC 1123, 2.1, and the underscore that names inside container networks have.
+# RFC 1123, 2.1, plus underscores, which occur in container host names.
 _LABEL = re.compile(r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?")
 _NUMBER = re.compile(r"[0-9]+|0x[0-9a-f]*")
 # IDNA 2003 maps these to an ASCII full stop.
@@ -35,11 +34,13 @@ _OTHER_DOTS = re.compile("[\u3002\uff0e\uff61]")
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """Where a request goes.
+    """A parsed destination URL.
 
-    ``host`` is lower-case ASCII: a name without its trailing dot, or an IP address without brackets
-    (then ``is_literal``). ``target`` is the path and query as the request line carries them, as they were
-    given; ``host_header`` is the Host header's value, with the port unless it is the scheme's default.
+    Attributes:
+        host: Lower-case ASCII name without a trailing dot, or an IP address without brackets.
+        target: Path and query for the request line, unmodified.
+        is_literal: Whether ``host`` is an IP address.
+        host_header: Value of the Host header. Includes the port unless it is the scheme's default.
     """
 
     scheme: Literal["http", "https"]
@@ -57,15 +58,14 @@ class Target:
 
 
 def parse_url(text: str) -> Target:
-    """Parse a destination's URL, or raise :class:`InvalidInput` (param ``url``) that does not repeat it.
+    """Parse an http or https URL, or raise :class:`InvalidInput` (param ``url``) without quoting it.
 
-    Only http and https. Refused: user information, fragments, backslashes, control characters, white space,
-    a percent sign or zone in the host, an empty host or port, port 0 and ports over 65535, labels over 63 and
-    names over 253 characters, unescaped characters that RFC 3986 does not allow in a path or query.
+    Rejects user information, fragments, backslashes, control characters, whitespace, a percent sign or zone in the
+    host, an empty host or port, ports outside 1 to 65535, labels over 63 and names over 253 characters, and unescaped
+    characters that RFC 3986 does not allow in a path or query.
 
-    A name beyond ASCII is taken only if Python's IDNA 2003 codec and back gives the very same name, so that
-    every IDNA version agrees on the host; digits beyond ASCII are always refused. Otherwise the caller
-    gives the ``xn--`` form.
+    A non-ASCII host name must survive a round trip through Python's IDNA 2003 codec, so that all IDNA versions agree on
+    it, and must not contain non-ASCII digits. Other names must be given in ``xn--`` form.
     """
     if not isinstance(text, str):
         _refuse(f"a URL must be text, not {type(text).__name__}")
@@ -107,10 +107,10 @@ def parse_url(text: str) -> Target:
 
 
 def inet_aton(host: str) -> ipaddress.IPv4Address | None:
-    """The IPv4 address that C libraries read in ``host``, or None.
+    """Parse ``host`` as an IPv4 address the way C libraries do, or return None.
 
-    One to four parts, each decimal, octal (``0177``) or hexadecimal (``0x7f``), the last one filling what is
-    left: ``127.1``, ``2130706433`` and ``0x7f000001`` are all 127.0.0.1.
+    Accepts one to four decimal, octal (``0177``) or hexadecimal (``0x7f``) parts. The last part fills the remaining
+    bytes, so ``127.1``, ``2130706433`` and ``0x7f000001`` are all 127.0.0.1.
     """
     parts = host.split(".")
     if len(parts) > 4:
@@ -131,7 +131,7 @@ def inet_aton(host: str) -> ipaddress.IPv4Address | None:
 
 
 def looks_numeric(host: str) -> bool:
-    """True if the last label is a number: such a host can only be meant as an IPv4 address (WHATWG URL)."""
+    """Return whether the last label is a number, which makes the host an IPv4 address under the WHATWG URL standard."""
     return _NUMBER.fullmatch(host.rstrip(".").rpartition(".")[2].lower()) is not None
 
 
@@ -180,9 +180,9 @@ def _ipv6(text: str) -> str:
     except ValueError:
         address = None
     if address is None:
-        # Outside the handler: the standard library's error repeats the text, and would come along as context.
+        # Raise outside the except block, so that the original error, which quotes the input, is not chained.
         _refuse("the URL's host is not an IPv6 address")
-    # One spelling on every Python (3.13 changed its own for these), as RFC 5952 section 5 has it.
+    # Format IPv4-mapped addresses as in RFC 5952, section 5. Python's own format changed in 3.13.
     mapped = address.ipv4_mapped
     return address.compressed if mapped is None else f"::ffff:{mapped}"
 

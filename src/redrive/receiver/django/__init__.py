@@ -1,1 +1,1 @@
-"""The inbox's table as a Django application: name ``redrive.receiver.django`` in ``INSTALLED_APPS``, and migrate."""
+"""Django app for the inbox table. Add ``redrive.receiver.django`` to ``INSTALLED_APPS`` and run ``migrate``."""

@@ -1,4 +1,4 @@
-"""The application's name among others."""
+"""Django app configuration."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from django.apps import AppConfig
 
 
 class ReceiverConfig(AppConfig):  # type: ignore[misc]
-    """Found by Django."""
+    """Configuration of the webhook inbox app."""
 
     name = "redrive.receiver.django"
     label = "redrive_receiver"

@@ -6,13 +6,13 @@ from django.db import models
 
 
 class Received(models.Model):  # type: ignore[misc]
-    """A message that was acted on."""
+    """The ID of a webhook that has been processed."""
 
     id = models.CharField(max_length=356, primary_key=True)
     forget_at = models.BigIntegerField(null=True)
 
     class Meta:
-        """As the inbox names them."""
+        """Table and index names, matching those that ``Inbox`` uses."""
 
         db_table = "redrive_inbox"
         indexes = (models.Index(fields=["forget_at"], name="redrive_inbox_forget_at"),)

@@ -1,16 +1,16 @@
-"""An HTTP/1.1 sender that knows whether a byte has left.
+"""An HTTP/1.1 client that reports whether a failed request may have reached the server.
 
 ::
 
     sender = Sender()
-    seen = await sender.send(Request(endpoint, b"/hooks", [(b"Content-Type", b"application/json")], body))
+    result = await sender.send(Request(endpoint, b"/hooks", [(b"Content-Type", b"application/json")], body))
 
-``seen`` is a :class:`~redrive.webhooks.observation.Response` as soon as a whole response head came back, and
-a :class:`~redrive.webhooks.observation.Failure` with its phase otherwise. ``failure.sent`` is False exactly
-when the request write was never called.
+The result is a :class:`~redrive.webhooks.observation.Response` if a complete response head (status line and headers)
+arrived, and otherwise a :class:`~redrive.webhooks.observation.Failure`. ``failure.sent`` is False only if writing the
+request never started.
 
-``request`` what is asked; ``dial`` (with ``resolver``, ``proxy`` and ``tls``) how a connection is made;
-``protocol`` one exchange on one connection; ``pool`` who may have which connection; ``sender`` all of it.
+``request`` defines the inputs. ``dial`` opens connections using ``resolver``, ``proxy`` and ``tls``. ``protocol`` runs
+one exchange, ``pool`` allocates connections, and ``sender`` combines them.
 """
 
 from redrive.webhooks.sender.request import (

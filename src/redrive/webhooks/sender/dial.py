@@ -1,12 +1,10 @@
-"""From a host name to a connection that is ready for a request: resolve, judge, connect, secure.
+"""Connection setup: DNS lookup, SSRF check, TCP connect and TLS handshake.
 
-Each step has its own deadline under the total one, and each failure says in which step it happened. No
-request byte is written here, so every failure of this module is certainly unsent.
+Each step has its own timeout within the total, and each failure identifies its step. No request bytes are written here,
+so every failure is unsent.
 
-The guard judges **every** address of an answer, and one forbidden address rejects the host. Only
-addresses that were judged are dialled, by number, so that a second DNS answer cannot slip in between.
-Behind a proxy the same holds: the name is resolved and judged here, and the proxy is asked to CONNECT to
-the judged address, never to the name.
+Every resolved address is checked, and one blocked address rejects the host. Connections use the checked IP address,
+never the name, which prevents DNS rebinding. The same applies to the CONNECT request sent to a proxy.
 """
 
 from __future__ import annotations
@@ -29,14 +27,14 @@ from redrive.webhooks.sender.resolver import Resolver, ResolverBusy, literal_add
 from redrive.webhooks.sender.tls import TlsContexts, key_material_failure, tls_code
 
 MAX_ADDRESSES: Final = 8
-"""Addresses tried in one attempt. All of them are judged, however many there are."""
+"""Maximum number of addresses to try per attempt. The SSRF check still covers all resolved addresses."""
 _OURS = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL, errno.EAGAIN))
 _LOST = frozenset((errno.ECONNRESET, errno.ECONNABORTED, errno.EPIPE, errno.ENOTCONN))
 _GAI = {getattr(socket, name): name for name in dir(socket) if name.startswith("EAI_")}
 
 
 class DialFailed(Exception):
-    """Carries the failure out of a step."""
+    """A connection setup step failed. Wraps the :class:`Failure`."""
 
     def __init__(self, failure: Failure) -> None:
         super().__init__(failure)
@@ -48,7 +46,7 @@ def _failed(phase: Phase, fault: Fault, detail: str) -> DialFailed:
 
 
 class Dialler:
-    """Makes connections. ``connect_hook`` sees each (address, port) just before it is dialled."""
+    """Opens connections. ``connect_hook`` is called with the address and port before each TCP connect."""
 
     def __init__(
         self,
@@ -61,9 +59,9 @@ class Dialler:
         self._connect_hook = connect_hook
 
     async def dial(self, pools: Pools, pool: Pool, timeouts: Timeouts, total_at: float) -> Connection | Failure:
-        """A connection for ``pool``, or why there is none. ``total_at`` is a loop time.
+        """Open a connection for ``pool`` or return the failure. ``total_at`` is the deadline in event loop time.
 
-        The caller holds the slot, and gives it to the connection if there is one.
+        The caller must hold a pool slot, and transfers it to the connection on success.
         """
         endpoint = pool.endpoint
         try:
@@ -83,11 +81,11 @@ class Dialler:
             return self._contexts.get(endpoint.tls)
         except OSError as exc:
             raise DialFailed(key_material_failure(exc, endpoint.tls)) from None
-        except ValueError:  # a path that no file can have
+        except ValueError:  # an invalid file path
             raise _failed(Phase.TLS, Fault.OURS, "key_material") from None
 
     async def _judged(self, endpoint: Endpoint, timeouts: Timeouts, total_at: float) -> list[IPAddress]:
-        """The addresses of the host, all of them allowed by the guard."""
+        """Resolve the host and return its addresses, failing if SSRF protection blocks any of them."""
         literal = literal_address(endpoint.host)
         if literal is not None:
             found = [literal]
@@ -133,26 +131,26 @@ class Dialler:
     async def _reach(
         self, endpoint: Endpoint, addresses: list[IPAddress], timeouts: Timeouts, total_at: float
     ) -> socket.socket:
-        """A TCP connection (or a tunnel) to the first address that takes one."""
+        """Open a TCP connection or proxy tunnel to the first address that accepts it."""
         loop = asyncio.get_running_loop()
         until = min(loop.time() + timeouts.connect, total_at)
         failure: DialFailed | None = None
         for left in range(len(addresses), 0, -1):
             address = addresses[-left]
             now = loop.time()
-            # A silent address may not use up the time of those after it.
+            # Split the remaining time, so that an unresponsive address cannot use all of it.
             share = until if left == 1 else now + (until - now) / left
             try:
                 if endpoint.proxy is None:
                     return await self._connect(str(address), endpoint.port, share)
                 return await self._tunnel(endpoint, address, share, timeouts, total_at)
             except DialFailed as exc:
-                # What the receiver said counts for more than that we ran out of something at the next address.
+                # Prefer a remote failure over a local resource error on a later address.
                 if failure is None or exc.failure.fault is not Fault.OURS:
                     failure = exc
                 if loop.time() >= until or exc.failure.fault is Fault.MALFORMED:
                     break
-        assert failure is not None  # an answer has at least one address
+        assert failure is not None  # there is always at least one address
         raise failure
 
     async def _connect(self, address: str, port: int, until: float) -> socket.socket:
@@ -219,7 +217,7 @@ class Dialler:
         fork.in_child(connection, fork.detach)
         until = min(loop.time() + timeouts.tls, total_at)
         try:
-            # From here on the socket is the transport's, which closes it on every path.
+            # The transport now owns the socket and closes it on every path.
             if context is None:
                 await loop.create_connection(lambda: connection, sock=sock)
                 return connection
@@ -229,7 +227,7 @@ class Dialler:
                     sock=sock,
                     ssl=context,
                     server_hostname=pool.endpoint.host.rstrip("."),
-                    # Ours is the deadline that counts; theirs must only not come first.
+                    # Keep asyncio's handshake timeout from firing before the enclosing one.
                     ssl_handshake_timeout=timeouts.tls + 60.0,
                     ssl_shutdown_timeout=1.0,
                 )
@@ -242,8 +240,8 @@ class Dialler:
             raise
         finally:
             if not isinstance(loop, asyncio.BaseEventLoop):
-                # uvloop closes the descriptor itself, but disarms our object only where the transport
-                # outlived create_connection. Left armed, it would later close somebody else's descriptor.
+                # uvloop closes the descriptor itself, but detaches the socket object only if the transport outlives
+                # create_connection. Otherwise the object would later close a reused descriptor.
                 sock.detach()
         return connection
 
@@ -255,7 +253,7 @@ def _secure_fault(exc: OSError | ValueError) -> tuple[Fault, str]:
         return Fault.TIMEOUT, "tls" if exc.errno is None else _errno(exc)
     if isinstance(exc, OSError):
         return (Fault.OURS if exc.errno in _OURS else Fault.LOST), _errno(exc)
-    return Fault.REFUSED, "server_name"  # a name that TLS cannot ask for
+    return Fault.REFUSED, "server_name"  # not a valid TLS server name
 
 
 def _connect_fault(exc: OSError) -> Fault:

@@ -1,9 +1,11 @@
-"""Response heads that the parser refuses, read for their status.
+"""Fallback parser that extracts the status from response heads that llhttp rejects.
 
-A status line says what became of the request. Fields that contradict each other or break the grammar leave open
-where the body ends, and change nothing of that. So such an answer counts, and its connection is not used again.
-RFC 9112 allows each of these readings: a bare LF ends a line (2.2), any blanks part the status line (4), blanks
-before a colon are dropped (5.1), a folded line continues its field (5.2), 1xx, 204 and 304 end with their head (6.3).
+Conflicting or malformed headers make the body's length ambiguous, but the status still gives the outcome of the
+request. The response therefore counts, and its connection is not reused.
+
+RFC 9112 permits each leniency: a bare LF ends a line (2.2), any whitespace separates the parts of the status line (4),
+whitespace before a colon is removed (5.1), a folded line continues its field (5.2), and 1xx, 204 and 304 responses have
+no body (6.3).
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ _END: Final = re.compile(rb"\n\r?\n")
 
 
 class OddHead(NamedTuple):
-    """A final response head. ``size`` counts what stands before the body, interim responses included."""
+    """A final response head. ``size`` is the number of bytes before the body, including 1xx responses."""
 
     status: int
     headers: tuple[tuple[bytes, bytes], ...]
@@ -26,7 +28,7 @@ class OddHead(NamedTuple):
 
 
 class NoHead(Exception):
-    """These bytes do not begin an HTTP/1 response. Carries a short code."""
+    """The data is not the start of an HTTP/1 response. ``code`` gives the reason."""
 
     def __init__(self, code: str) -> None:
         super().__init__(code)
@@ -34,7 +36,7 @@ class NoHead(Exception):
 
 
 def read_odd_head(data: bytes) -> OddHead | None:
-    """The final head that ``data`` begins with, or None while it is not whole. Raises :class:`NoHead`."""
+    """Parse the final response head in ``data``, or return None if it is incomplete. Raises :class:`NoHead`."""
     start = 0
     for _ in range(MAX_INTERIM + 1):
         start = len(data) - len(data[start:].lstrip(b"\r\n"))
@@ -61,7 +63,7 @@ def read_odd_head(data: bytes) -> OddHead | None:
 
 
 def _fields(head: bytes) -> tuple[tuple[bytes, bytes], ...]:
-    """The fields of a head without its last line end; what has no name is left out."""
+    """Parse the header fields of a head without its final line ending, skipping lines that have no name."""
     found: list[tuple[bytes, bytes]] = []
     for line in head.split(b"\n")[1:]:
         name, colon, value = line.partition(b":")

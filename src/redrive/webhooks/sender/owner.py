@@ -1,4 +1,4 @@
-"""The pools, as a connection sees them."""
+"""The interface through which a connection notifies its pool."""
 
 import asyncio
 from typing import Protocol, TypeVar

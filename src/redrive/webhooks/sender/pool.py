@@ -1,13 +1,13 @@
-"""Keep-alive pools, one per endpoint, under one bound on all connections and one clock.
+"""Keep-alive connection pools, one per endpoint, with a shared connection limit and timer.
 
-A *slot* is the right to hold one connection, from before it is dialled until it is closed. Slots are
-bounded per endpoint and in all. Who must wait for one is served first come, first served within an
-endpoint; between endpoints the one that holds the fewest goes first.
+A *slot* reserves capacity for one connection, from before it is opened until it is closed. Slots are limited per
+endpoint and in total. Waiters are served in FIFO order within an endpoint, and the endpoint with the fewest slots goes
+first.
 
-Some receivers close after each answer and do not say so, and a request that is written at that moment is lost. So the
-first connection to an endpoint is a trial: until it has carried a second request, no other does. They are watched
-meanwhile, and whoever waits for one waits for the trial, but only for a moment. Once a peer has closed soon after an
-answer, none is reused before one has stayed open.
+Some receivers close the connection after each response without announcing it, which loses any request written at that
+moment. The first connection to an endpoint is therefore a *trial*: no other is reused until it has served a second
+request. The others are watched for closure, and waiters wait briefly for the trial. After a peer closes soon after a
+response, reuse stays off until one of its connections remains open.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ from redrive.webhooks.sender.protocol import NEVER, Connection
 from redrive.webhooks.sender.request import Endpoint
 
 TICK_S: Final = 0.02
-"""How often deadlines are looked at. One scan of all connections is cheaper than a timer per exchange."""
+"""Seconds between deadline checks. One scan of all connections is cheaper than a timer per request."""
 
 SOON_S: Final = 1.0
-"""A peer that closes within this time of an answer closes because of it."""
+"""A peer that closes within this many seconds of a response is assumed not to support keep-alive."""
 TRIAL_S: Final = 0.1
-"""Who waits for a connection is not kept waiting by a trial for longer: another is dialled."""
+"""Maximum seconds that a request waits for the keep-alive trial before a new connection is opened."""
 MAX_CLOSERS: Final = 10_000
-"""Endpoints that are remembered for closing."""
+"""Maximum number of endpoints remembered as not supporting keep-alive."""
 
 
 class Slot:
-    """The right to dial one connection."""
+    """Permission to open one connection."""
 
     __slots__ = ()
 
@@ -41,9 +41,9 @@ _Waiter = asyncio.Future[Connection | Slot | None]
 
 
 class Pool:
-    """The connections of one endpoint. ``idle`` is a stack: the warmest goes first.
+    """The connections of one endpoint. ``idle`` is a stack, so the most recently used is reused first.
 
-    ``watched`` are open and not to be reused. ``keeps`` is whether one has carried a second request.
+    ``watched`` connections are open but not yet reusable. ``keeps`` is True once one has served a second request.
     """
 
     __slots__ = ("endpoint", "idle", "keeps", "taken", "trial", "waiters", "watched")
@@ -59,7 +59,7 @@ class Pool:
 
 
 class Pools:
-    """Every pool of one sender, and the clock that ends exchanges and idle connections."""
+    """All pools of one sender, and the timer that expires requests and idle connections."""
 
     def __init__(
         self,
@@ -83,7 +83,7 @@ class Pools:
         self._clock: asyncio.TimerHandle | None = None
         self._closing: asyncio.Future[None] | None = None
 
-    # -- taking ----------------------------------------------------------------------------------
+    # -- acquiring -------------------------------------------------------------------------------
 
     def pool(self, endpoint: Endpoint) -> Pool:
         pool = self._pools.get(endpoint)
@@ -92,30 +92,30 @@ class Pools:
         return pool
 
     def take(self, pool: Pool, *, fresh: bool) -> Connection | Slot | None:
-        """An idle connection (never where ``fresh``), a slot, or None if the caller must wait."""
+        """Return an idle connection (unless ``fresh``), a slot for a new one, or None if the caller must wait."""
         if not fresh and pool.idle:
             return self.take_idle(pool)
         if self._closing is not None:
             return None
         if pool.waiters:
-            return None  # no overtaking
+            return None  # earlier waiters go first
         if pool.taken >= self._max_per_endpoint:
             self._evict(pool)
         if self.taken >= self._max:
             self._evict(None)
         if pool.taken >= self._max_per_endpoint or self.taken >= self._max:
-            return None  # nothing was idle, or somebody who waits has the slot
+            return None  # nothing could be evicted, or a waiter got the freed slot
         self._grant(pool)
         return SLOT
 
     def take_idle(self, pool: Pool) -> Connection:
-        """The warmest idle connection. There must be one."""
+        """Pop the most recently used idle connection. The pool must have one."""
         connection = pool.idle.pop()
         connection.deadline = NEVER
         return connection
 
     async def wait(self, pool: Pool, *, fresh: bool, until: float) -> Connection | Slot | None:
-        """What :meth:`take` gives, as soon as it can be had; None at loop time ``until``."""
+        """Wait for a connection or slot. Return None if there is none by the event loop time ``until``."""
         waiter: _Waiter = self.loop.create_future()
         pool.waiters[waiter] = fresh
         self._waiting[pool] = None
@@ -123,7 +123,7 @@ class Pools:
         try:
             return await waiter
         except asyncio.CancelledError:
-            if waiter.done() and not waiter.cancelled():  # granted and cancelled in the same turn
+            if waiter.done() and not waiter.cancelled():  # granted and cancelled in the same loop iteration
                 granted = waiter.result()
                 if isinstance(granted, Connection):
                     self.release(granted)
@@ -135,21 +135,21 @@ class Pools:
             self._forget_waiter(pool, waiter)
 
     def _grant(self, pool: Pool) -> None:
-        self._pools[pool.endpoint] = pool  # it is forgotten when its last connection is closed to make room
+        self._pools[pool.endpoint] = pool  # evicting its last connection may have unregistered the pool
         pool.taken += 1
         self.taken += 1
 
     def _evict(self, pool: Pool | None) -> None:
-        """Close the idle connection nearest its end (of ``pool``, or of all), if there is one, to free its slot."""
+        """Free a slot by closing the idle connection closest to expiry, in ``pool`` or, if None, in any pool."""
         pools = self._pools.values() if pool is None else (pool,)
         idle = [connection for one in pools for connection in (*one.idle, *one.watched)]
         if idle:
             min(idle, key=lambda connection: connection.deadline).close()
 
-    # -- giving back -----------------------------------------------------------------------------
+    # -- releasing -------------------------------------------------------------------------------
 
     def release(self, connection: Connection) -> None:
-        """An exchange is over and its connection can carry another."""
+        """Return a reusable connection to its pool after a response."""
         now = self.loop.time()
         if connection.broken is not None or self._closing is not None or now >= connection.max_age_at:
             connection.close()
@@ -170,7 +170,7 @@ class Pools:
         self._reuse(connection, now)
 
     def _reuse(self, connection: Connection, now: float) -> None:
-        """Give a connection to who waits for one, or keep it for the next."""
+        """Hand a connection to the next waiter, or keep it idle."""
         pool = connection.pool
         if self._waiting:
             if self.taken >= self._max and self._is_unfair(pool):
@@ -195,7 +195,7 @@ class Pools:
         pool.idle.append(connection)
 
     def _may_carry_another(self, connection: Connection) -> bool:
-        """Whether to reuse a connection of an endpoint that has not shown yet that it keeps any."""
+        """Decide whether to reuse a connection to an endpoint whose keep-alive support is unproven."""
         pool = connection.pool
         if pool.endpoint in self._closers:
             return False
@@ -206,18 +206,18 @@ class Pools:
         return pool.keeps or pool.trial is connection
 
     def _is_tried(self, pool: Pool) -> bool:
-        """Whether a connection that may carry a second request is open."""
+        """Return whether the pool has an open trial connection."""
         return pool.endpoint not in self._closers and pool.trial is not None and pool.trial.broken is None
 
     def outlived(self, connection: Connection) -> None:
-        """Nobody closed an idle connection for as long as it was kept: a moment says nothing."""
+        """Allow keep-alive for the endpoint again if this idle connection stayed open long enough."""
         if connection.answered_at is not None:
             kept_s = self.loop.time() - connection.answered_at
             if kept_s >= min(self._idle_s, SOON_S):
                 self._closers.pop(connection.pool.endpoint, None)
 
     def ended(self, connection: Connection) -> None:
-        """The peer closed a connection that had been answered on, or wrote what nobody asked for."""
+        """Handle a close or unsolicited data from the peer. If it closely follows a response, turn off keep-alive."""
         if connection.answered_at is None:
             return
         if self.loop.time() - connection.answered_at >= SOON_S:
@@ -234,7 +234,7 @@ class Pools:
         return any(other.taken + 1 < pool.taken for other in self._waiting if other is not pool)
 
     def discard(self, connection: Connection) -> None:
-        """A connection is closed or closing: its slot is free."""
+        """Remove a closed or closing connection and free its slot."""
         connection.has_slot = False
         pool = connection.pool
         for kept in (pool.idle, pool.watched):
@@ -243,7 +243,7 @@ class Pools:
         self.free(pool)
 
     def free(self, pool: Pool) -> None:
-        """Give a slot back and serve who waits."""
+        """Free a slot and grant it to the next waiter."""
         pool.taken -= 1
         self.taken -= 1
         while self._waiting and self.taken < self._max:
@@ -288,7 +288,7 @@ class Pools:
         self._clock = self.loop.call_later(TICK_S, self._tick) if self._open else None
 
     async def close(self, grace_s: float) -> None:
-        """Close every connection: idle ones politely, busy ones at once. Waiters get nothing."""
+        """Close idle connections gracefully and busy ones immediately. Waiters receive None."""
         if self._closing is None:
             self._closing = self.loop.create_future()
         for pool in list(self._waiting):

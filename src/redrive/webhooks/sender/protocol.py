@@ -1,12 +1,11 @@
-"""One connection, one exchange at a time, decided on the response head.
+"""The HTTP/1.1 protocol for one connection, with one request at a time.
 
-llhttp (httptools) parses; what it would let through and we would not is checked here: message framing
-that two readers could read differently, HTTP versions, bytes that nobody asked for. A head that either refuses
-is read by :mod:`~redrive.webhooks.sender.lenient_parser`, since its status counts all the same. RFC 9112 numbers the
-sections.
+llhttp (httptools) does the parsing. This module adds checks for ambiguous framing, HTTP versions and unsolicited bytes.
+A rejected head goes to :mod:`~redrive.webhooks.sender.lenient_parser`, because its status still determines the outcome.
+Section numbers in comments refer to RFC 9112.
 
-The exchange has one future. It resolves with a :class:`Response` once the head is whole and the body has
-ended in whatever way, or with a :class:`Failure` if the head never came. Nothing is ever written twice.
+Each exchange has one future. It resolves to a :class:`Response` when the head is complete and the body has ended or
+failed, or to a :class:`Failure` if no complete head arrives. A request is never written twice.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ _SLACK: Final = 65_536
 
 
 class _Known(NamedTuple):
-    """A response head that was accepted, with a body of known length behind it in the same bytes."""
+    """A cached response head that arrived in one read together with a body of known length."""
 
     head: bytes
     size: int
@@ -42,10 +41,10 @@ class _Known(NamedTuple):
 
 
 class Connection(asyncio.Protocol):
-    """A transport with its parser, its place in the pools, and at most one exchange.
+    """A pooled connection with its response parser and at most one request in flight.
 
-    ``deadline`` (loop time) is the only timer: the pools' clock scans it. It belongs to the exchange while
-    there is one, and to the idle lifetime otherwise.
+    The pool's timer checks ``deadline`` (event loop time). It is the request's deadline while one is in flight, and the
+    idle timeout otherwise.
     """
 
     __slots__ = (
@@ -95,7 +94,7 @@ class Connection(asyncio.Protocol):
         self.deadline = NEVER
         self.max_age_at = NEVER
         self.answered_at: float | None = None
-        """When its last answer ended, if it was left open then."""
+        """Event loop time of the last response after which the connection stayed open."""
         self.served = 0
         self.fault = Fault.LOST
         self.waiter: asyncio.Future[Observation] | None = None
@@ -106,11 +105,11 @@ class Connection(asyncio.Protocol):
         self._broken: str | None = None
         self._known: _Known | None = None
 
-    # -- the pools' side -------------------------------------------------------------------------
+    # -- pool interface --------------------------------------------------------------------------
 
     @property
     def broken(self) -> str | None:
-        """Why this connection must not carry a request: closed, or the peer spoke out of turn."""
+        """The reason the connection is unusable, such as a close or unsolicited data. None if it is usable."""
         return self._broken
 
     def fileno(self) -> int:
@@ -121,21 +120,21 @@ class Connection(asyncio.Protocol):
         return -1 if sock is None else int(sock.fileno())
 
     def readable(self) -> bool:
-        """Whether bytes, an EOF or a reset wait in the kernel that the event loop has not seen yet."""
+        """Return whether the socket has data, an EOF or a reset that the event loop has not processed yet."""
         return self._broken is not None or bool(self._poll.poll(0))
 
     def abort(self) -> None:
-        """Close at once and give the slot back now. An exchange under way is forgotten: nobody waits."""
+        """Close immediately and free the slot. The future of any request in flight is abandoned."""
         self.waiter = None
         self._break("closed")
         if self._transport is not None:
             self._transport.abort()
 
     def close(self) -> None:
-        """Close an idle or finished connection in good manners; give the slot back now."""
+        """Close an idle or finished connection gracefully, freeing its slot immediately."""
         transport = self._transport
         if transport is None or transport.get_write_buffer_size() > 0:
-            self.abort()  # a peer that does not read would keep a polite close waiting for ever
+            self.abort()  # a graceful close would hang if the peer never reads
             return
         self._break("closed")
         transport.close()
@@ -150,7 +149,7 @@ class Connection(asyncio.Protocol):
     # -- the exchange ----------------------------------------------------------------------------
 
     def exchange(self, request: Request | Prepared, now: float, total_at: float) -> asyncio.Future[Observation]:
-        """Write ``request`` in one piece and return the future of what is seen. Times are loop times."""
+        """Send ``request`` in one write and return a future for the result. Times are event loop times."""
         transport = cast("asyncio.Transport", self._transport)
         self._request = request
         self._total_at = total_at
@@ -176,7 +175,7 @@ class Connection(asyncio.Protocol):
         self._raw = b""
 
     def expire(self) -> None:
-        """The deadline has passed."""
+        """Time out the current request, or close the connection if it is idle."""
         if self.waiter is None:
             self.pools.outlived(self)
             self.close()
@@ -186,20 +185,20 @@ class Connection(asyncio.Protocol):
             self._fail(Fault.TIMEOUT, "total" if self.deadline == self._total_at else "first_byte")
 
     def shut(self) -> None:
-        """The sender is closing: end the exchange with what is known."""
+        """End the current request on shutdown, keeping the response if its head has arrived."""
         if self._head_done:
             self._end(truncated=True, reuse=False)
         else:
             self._fail(Fault.LOST, "shutdown")
 
     def _fail(self, fault: Fault, detail: str) -> None:
-        """End without a head: the write was called, so what the receiver did is not known."""
+        """Fail a request that has no response head. It was written, so it may have taken effect."""
         phase = Phase.HEAD if self._begun or fault is Fault.MALFORMED else Phase.SEND
         self._settle(Failure(phase, fault, sent=True, detail=detail))
         self.abort()
 
     def _end(self, *, truncated: bool, reuse: bool) -> None:
-        """End with a head: the outcome stands, whatever became of the body."""
+        """Complete the request with its response, even if the body is incomplete."""
         body = self._body[0] if len(self._body) == 1 else b"".join(self._body)
         cap = self._request.max_response_body
         if len(body) > cap:
@@ -214,9 +213,9 @@ class Connection(asyncio.Protocol):
             self.close()
 
     def _end_known(self, known: _Known, data: bytes) -> None:
-        """End with a head that is, byte for byte, one which this connection has already parsed.
+        """Complete the request without parsing, because its response head is identical to the cached one.
 
-        A parse is a function of its bytes, so it is not done twice: the message stops where the data does.
+        The total length also matches, so the message ends exactly at the end of ``data``.
         """
         self._head_done = True
         request = self._request
@@ -233,7 +232,7 @@ class Connection(asyncio.Protocol):
             self.abort()
 
     def _is_flushed(self) -> bool:
-        """Whether the whole request has left: an early answer leaves a connection that nobody can use."""
+        """Return whether the request was fully written. If the response came first, the connection is not reusable."""
         transport = cast("asyncio.Transport", self._transport)
         return not transport.get_write_buffer_size() and not transport.is_closing()
 
@@ -266,7 +265,7 @@ class Connection(asyncio.Protocol):
                 return
             self.deadline = self._total_at
             self._start_response()
-            # llhttp would skip blank lines and take RTSP/ and ICE/ here.
+            # llhttp would skip blank lines and accept RTSP/ and ICE/ here.
             if not (data.startswith(b"HTTP/1.") or b"HTTP/1.".startswith(data)):
                 self._odd = True
         self._fed += len(data)
@@ -300,7 +299,7 @@ class Connection(asyncio.Protocol):
             self._end(truncated=True, reuse=False)
         elif self._complete:
             reuse = self._keep_alive and not self._extra and self._ends_with_message(data, had_head)
-            whole = self._length and self._body_size == self._length  # a 304 may name a length and send no body
+            whole = self._length and self._body_size == self._length  # a 304 may have a length but no body
             if reuse and self._fed == len(data) and whole and not self._interim:
                 self._known = _Known(data[: len(data) - self._body_size], len(data), self._status, tuple(self._headers))
             self._end(truncated=False, reuse=reuse and self._is_flushed())
@@ -308,7 +307,7 @@ class Connection(asyncio.Protocol):
             self._end(truncated=True, reuse=False)
 
     def _read_odd_head(self) -> None:
-        """End with the status of a head that the parser refuses, once it is whole. Its body is not read."""
+        """Try the lenient parser on a rejected head, and finish without reading the body once the head is complete."""
         limit = self._request.max_response_head
         try:
             head = read_odd_head(self._raw)
@@ -343,7 +342,7 @@ class Connection(asyncio.Protocol):
         self._lost(detail, fault)
         self.pools.closed(self)
         self._transport = None
-        del self._parser  # it holds our methods: break the circle
+        del self._parser  # break the reference cycle through its callbacks
 
     def _lost(self, detail: str, fault: Fault = Fault.LOST) -> None:
         if self.waiter is not None:
@@ -352,7 +351,7 @@ class Connection(asyncio.Protocol):
                     self.pools.ended(self)
                 self._fail(fault, detail)
                 return
-            # 8: a body that ends with the connection is whole when the connection ends in order.
+            # 8: a close-delimited body is complete if the connection closes cleanly.
             whole = detail == "eof" and self._length is None and not self._chunked
             self._end(truncated=not whole, reuse=False)
             return
@@ -375,7 +374,7 @@ class Connection(asyncio.Protocol):
             self._odd = True
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        if self._head_done:  # trailers, or a second message: neither counts
+        if self._head_done:  # ignore trailers and any second message
             return
         name = name.lower()
         if name == b"content-length":
@@ -385,7 +384,7 @@ class Connection(asyncio.Protocol):
             else:
                 self._length = int(value)
         elif name == b"transfer-encoding":
-            # 6.1: exactly one coding, or the length is anybody's guess.
+            # 6.1: anything but a single chunked coding makes the length ambiguous.
             if self._length is not None or self._chunked or value.strip(b" \t").lower() != b"chunked":
                 self._odd = True
             self._chunked = True
@@ -412,7 +411,7 @@ class Connection(asyncio.Protocol):
         self._keep_alive = (
             version == "1.1"
             and not self._request.fresh
-            and not (status == 204 and self._length)  # a body that must not be: do not guess where it ends
+            and not (status == 204 and self._length)  # a 204 that declares a body has ambiguous framing
             and parser.should_keep_alive()
         )
 
@@ -437,10 +436,9 @@ class Connection(asyncio.Protocol):
         return sum(len(name) + len(value) + 4 for name, value in self._headers) + self._reason_size + 17
 
     def _ends_with_message(self, data: bytes, had_head: bool) -> bool:
-        """Whether ``data`` stops exactly where the message does.
+        """Return whether ``data`` ends exactly where the message does.
 
-        llhttp says so for most surplus bytes, but skips blank lines in silence. A wrong False costs one
-        reuse and nothing else.
+        llhttp reports most surplus bytes but silently skips blank lines. A false negative only prevents reuse.
         """
         if self._chunked:
             return data.endswith(b"\r\n\r\n") and not data.endswith(b"\r\n\r\n\r\n")

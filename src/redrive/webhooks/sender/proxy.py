@@ -1,4 +1,4 @@
-"""The CONNECT request (RFC 9110, 9.3.6), spoken on a bare socket before TLS or HTTP take it over."""
+"""Proxy tunnels: sends CONNECT (RFC 9110, 9.3.6) on a raw socket before TLS or HTTP starts."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9]{2})(?: [^\r\n]*)?")
 async def open_tunnel(
     sock: socket.socket, address: IPAddress, port: int, authorization: bytes | None
 ) -> Failure | None:
-    """Ask the proxy at ``sock`` for a tunnel to ``address``. None when it stands.
+    """Open a tunnel to ``address`` through the proxy on ``sock``. Return None on success.
 
-    A refusal of our own credentials (407) is ours; any other answer but 2xx is the proxy's refusal. Raises
-    OSError where the connection breaks; has no deadline of its own.
+    A 407 is a local configuration error; any other non-2xx status is a refusal by the proxy. Raises OSError if the
+    connection breaks. The caller must apply a timeout.
     """
     loop = asyncio.get_running_loop()
     authority = (f"[{address}]" if address.version == 6 else f"{address}").encode() + b":%d" % port
@@ -38,7 +38,7 @@ async def open_tunnel(
             status = int(match[1])
             if not 100 <= status < 200:
                 break
-            answer = answer[end + 4 :]  # an interim answer
+            answer = answer[end + 4 :]  # skip a 1xx response
             continue
         if len(answer) > MAX_ANSWER:
             return _refused(Fault.MALFORMED, "head_too_large")
@@ -51,7 +51,7 @@ async def open_tunnel(
     if not 200 <= status < 300:
         return _refused(Fault.REFUSED, f"proxy_{status}")
     if len(answer) > end + 4:
-        return _refused(Fault.MALFORMED, "unsolicited")  # nobody may speak in the tunnel before we do
+        return _refused(Fault.MALFORMED, "unsolicited")  # the client must send the first bytes in the tunnel
     return None
 
 

@@ -1,7 +1,6 @@
-"""What one exchange is asked to do: the endpoint, the bytes, the deadlines.
+"""Requests, endpoints and timeouts for the sender.
 
-Everything is checked when the objects are made, so that :meth:`Sender.send` has nothing left to
-refuse and never raises. What the wire needs is prepared once, here.
+These objects are validated and encoded on construction, so that :meth:`Sender.send` never has to reject input.
 """
 
 from __future__ import annotations
@@ -17,10 +16,10 @@ from redrive.errors import InvalidInput
 IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 Guard = Callable[[IPAddress], str | None]
-"""Judges one address: None allows it, a short reason code forbids it. Never raises.
+"""SSRF check for one address. Returns None to allow it or a reason code to block it, and never raises.
 
-It is part of what identifies an :class:`Endpoint`, so it must be hashable, and the same policy must
-be the same (or an equal) object each time: a new lambda per request would never reuse a connection.
+It is part of an :class:`Endpoint`'s identity, so it must be hashable and compare equal for the same policy. A new
+lambda per request would prevent connection reuse.
 """
 
 RESERVED_HEADERS = frozenset(
@@ -39,7 +38,7 @@ RESERVED_HEADERS = frozenset(
         b"expect",
     )
 )
-"""Lower-case names that only the sender writes: they frame the message or govern the connection."""
+"""Lower-case names of the framing and connection headers, which callers cannot set."""
 
 USER_AGENT = b"redrive"
 
@@ -56,11 +55,17 @@ _KNOWN_MAX = 1024
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """Deadlines in seconds. ``total`` bounds the whole exchange, the waiting for a slot included.
+    """Webhook request timeouts, in seconds. They never fire early, and at most about 0.05 s late.
 
-    ``connect`` covers every address that is tried, and a proxy's answer to CONNECT. ``first_byte`` runs
-    from the request write to the first byte that comes back. They are never early and at most about
-    0.05 s late.
+    Attributes:
+        dns: Resolving the host name.
+        connect: Connecting, across all addresses tried and including a proxy's response to CONNECT.
+        tls: The TLS handshake.
+        first_byte: From writing the request to the first byte of the response.
+        total: The whole request, including waiting for a pooled connection.
+
+    Raises:
+        InvalidInput: A timeout is not positive or exceeds 86,400 seconds.
     """
 
     dns: float = 5.0
@@ -72,14 +77,13 @@ class Timeouts:
     def __post_init__(self) -> None:
         for name in ("dns", "connect", "tls", "first_byte", "total"):
             value = getattr(self, name)
-            if not 0 < value <= 86_400:  # also refuses NaN
+            if not 0 < value <= 86_400:  # also rejects NaN
                 raise InvalidInput(f"timeout {name!r} must be more than 0 and at most 86400 s", param=name)
 
 
 @dataclass(frozen=True, slots=True)
 class Proxy:
-    """An HTTP proxy that is asked to CONNECT, spoken to in clear. It is the operator's own configuration:
-    the address guard does not judge it."""
+    """An HTTP CONNECT proxy, reached without TLS. As operator configuration, it is exempt from SSRF protection."""
 
     host: str
     port: int
@@ -95,9 +99,9 @@ class Proxy:
 
 @dataclass(frozen=True, slots=True)
 class Tls:
-    """Key material by path. The peer's name and chain are always verified.
+    """Paths of TLS files, which are reloaded when they change.
 
-    ``ca_file`` replaces the system's authorities. Files are read again when they change.
+    ``ca_file`` replaces the system's CA certificates. The peer's host name and certificate chain are always verified.
     """
 
     ca_file: str | None = None
@@ -107,10 +111,10 @@ class Tls:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Endpoint:
-    """Where requests go and under which terms. Connections are shared between equal endpoints only.
+    """A server and the settings used to connect to it. Only equal endpoints share connections.
 
-    ``host`` is already parsed: an ASCII (IDNA) name or an IP literal without brackets. ``local_names`` looks it up as
-    the host's other programs do, ``/etc/hosts`` and search domains included; otherwise a dotted name is a public one.
+    ``host`` is an ASCII (IDNA) name or an IP literal without brackets. With ``local_names``, lookups use ``/etc/hosts``
+    and search domains. Otherwise a name that contains a dot is treated as fully qualified.
     """
 
     scheme: Literal["http", "https"]
@@ -149,19 +153,22 @@ class Endpoint:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Request:
-    """One POST. ``headers`` and ``body`` go out byte for byte, in the order given.
+    """A POST request. ``headers`` and ``body`` are sent unmodified and in order.
 
-    The sender adds Host, Accept-Encoding (``identity``), Content-Length, ``Connection: close`` where
-    ``fresh``, and a User-Agent if there is none. ``fresh`` never touches a connection that has carried
-    another request, so that a stale keep-alive cannot make the outcome ambiguous.
+    The sender adds Host, Accept-Encoding (``identity``), Content-Length and a default User-Agent.
 
-    ``max_response_head`` and ``max_response_body`` are bytes. A head over the cap is malformed; a body over
-    it is cut and flagged. ``on_send`` is called immediately before the request write; if it raises, nothing is
-    written, and :meth:`Sender.send` raises the same. ``on_head`` is called when the final response head has been
-    parsed, and may not raise. Neither may block.
+    Attributes:
+        fresh: Use a new connection with ``Connection: close``, so that a stale keep-alive connection cannot cause an
+            unknown outcome.
+        max_response_head: Size limit in bytes. A larger head is treated as malformed.
+        max_response_body: Size limit in bytes. A larger body is truncated and flagged.
+        on_send: Called just before writing; must not block. If it raises, nothing is written and :meth:`Sender.send`
+            propagates the exception.
+        on_head: Called when the final response head is parsed; must not block or raise.
 
-    Raises InvalidInput for a name that is no token, a control character (CR, LF and NUL among them), a
-    header that only the sender may write, or a target that is not in origin form.
+    Raises:
+        InvalidInput: A header name is invalid or reserved, a value contains a control character, or the target is not
+            in origin form.
     """
 
     endpoint: Endpoint
@@ -175,7 +182,7 @@ class Request:
     on_send: Callable[[], None] | None = field(default=None, repr=False)
     on_head: Callable[[], None] | None = field(default=None, repr=False)
     head: bytes = field(init=False, repr=False)
-    """Everything of the request head that follows the endpoint's prefix."""
+    """The part of the request head that follows the endpoint's prefix."""
 
     def __post_init__(self) -> None:
         if self.target not in _known_targets and not _check_target(self.target):
@@ -187,7 +194,7 @@ class Request:
             if name not in _known_names:
                 has_agent |= _check_name(name)
         block = b"".join([b"%b: %b\r\n" % pair for pair in self.headers])
-        # One pass over all values: no control characters but the line ends that were just written.
+        # Check all values in one pass: the only control characters must be the line endings just added.
         if len(block.translate(None, _CONTROLS)) != len(block) - 2 * len(self.headers):
             raise InvalidInput("a header value contains a control character", param="headers")
         if not has_agent:
@@ -197,12 +204,12 @@ class Request:
         object.__setattr__(self, "head", b"%bContent-Length: %d\r\n\r\n" % (block, len(self.body)))
 
     def wire(self) -> bytes:
-        """The whole request as it goes out, in one piece."""
+        """Return the complete encoded request."""
         return b"".join((b"POST ", self.target, self.endpoint.prefix, self.head, self.body))
 
 
 class Prepared:
-    """A request made by a :class:`Template`: what :class:`Request` is, with its bytes already joined."""
+    """An already encoded request built by a :class:`Template`, usable in place of a :class:`Request`."""
 
     __slots__ = (
         "_wire",
@@ -232,15 +239,15 @@ class Prepared:
         self.timeouts = template.timeouts
 
     def wire(self) -> bytes:
-        """The whole request as it goes out, in one piece."""
+        """Return the complete encoded request."""
         return self._wire
 
 
 class Template:
-    """Many requests to one target that differ in the values of some headers and in the body.
+    """A template for requests to one target that differ only in some header values and the body.
 
-    ``names`` are the headers whose values vary, in the order of the values that :meth:`request` takes; ``fixed`` are
-    those that do not. Names and fixed values are checked once, here, by the rules of :class:`Request`.
+    ``names`` lists the variable headers in the order that :meth:`request` takes their values. ``fixed`` lists the
+    constant headers. Both are validated once, as for :class:`Request`.
     """
 
     def __init__(
@@ -283,7 +290,7 @@ class Template:
         on_send: Callable[[], None] | None = None,
         on_head: Callable[[], None] | None = None,
     ) -> Prepared:
-        """One request. Raises :class:`InvalidInput` for a control character in a value."""
+        """Build a request. Raises :class:`InvalidInput` if a header value contains a control character."""
         joined = b"".join(values)
         if len(joined.translate(None, _CONTROLS)) != len(joined):
             raise InvalidInput("a header value contains a control character", param="headers")
@@ -291,12 +298,12 @@ class Template:
 
 
 def received_name(name: str) -> str:
-    """A header's name as receivers tell names apart: CGI and WSGI have one variable for ``A-B`` and ``A_B``."""
+    """Normalize a header name as receivers do. CGI and WSGI treat ``A-B`` and ``A_B`` as the same header."""
     return _NOT_WORDS.sub("-", name.lower())
 
 
 def _check_name(name: bytes) -> bool:
-    """Refuse a name that is not ours to send; say whether it is User-Agent. Good names are remembered."""
+    """Reject an invalid or reserved header name, and return whether it is User-Agent. Caches valid names."""
     if _TOKEN.fullmatch(name) is None:
         raise InvalidInput("a header name is not a token", param="headers")
     received = received_name(name.decode())

@@ -1,8 +1,7 @@
-"""Name look-ups that one black hole cannot stall.
+"""DNS resolution in which one unresponsive name cannot stall the others.
 
-``getaddrinfo`` cannot be cancelled: a name whose servers never answer holds its thread for many seconds.
-So every look-up has a thread of its own (not the event loop's executor), their number is bounded in all
-and per host, and everyone who asks for the same name at the same time waits for the same look-up.
+``getaddrinfo`` cannot be cancelled and may block for many seconds, so each lookup runs in its own thread instead of the
+event loop's executor. Threads are limited per host and in total. Concurrent requests for a name share a lookup.
 """
 
 from __future__ import annotations
@@ -17,16 +16,16 @@ from typing import Protocol
 
 
 class ResolverBusy(OSError):
-    """Every look-up thread is taken: our own limit, not the name's fault."""
+    """All DNS lookup threads are busy. This is a local limit, not a failure of the destination."""
 
 
 class Resolver(Protocol):
     """Turns a host name into IP addresses."""
 
     async def resolve(self, host: str, port: int) -> list[str]:
-        """The addresses of ``host`` in the order in which to try them.
+        """Return the addresses of ``host`` in the order to try them.
 
-        Raises OSError (``socket.gaierror`` among them) where there is none.
+        Raises OSError, including ``socket.gaierror``, if there are none.
         """
         ...
 
@@ -41,11 +40,10 @@ class _Lookup:
 
 
 class SystemResolver:
-    """``getaddrinfo`` in daemon threads.
+    """Runs ``getaddrinfo`` in up to ``max_lookups`` daemon threads, with at most two per host.
 
-    At most ``max_lookups`` are in flight, and 2 per host: a second one starts only where the first has been
-    silent for ``patience_s`` seconds, in case its packets were lost. A host's second look-up may not take
-    the last half of the threads.
+    A second lookup for a host starts only if the first has taken ``patience_s`` seconds, in case its packets were lost,
+    and fewer than half of the threads are in use.
     """
 
     def __init__(
@@ -93,16 +91,16 @@ class SystemResolver:
             result = self._getaddrinfo(lookup.host, port)
         except OSError as exc:
             result = exc
-        except Exception:  # UnicodeError and the like: a waiter must always be told
+        except Exception:  # such as UnicodeError; waiters must always get a result
             result = socket.gaierror(socket.EAI_NONAME, "unusable name")
-        with contextlib.suppress(RuntimeError):  # the loop was closed while the name servers kept silent
+        with contextlib.suppress(RuntimeError):  # the loop closed during the lookup
             loop.call_soon_threadsafe(self._done, lookup, result)
 
     def _done(self, lookup: _Lookup, result: list[str] | OSError) -> None:
         self._count -= 1
         running = self._in_flight[lookup.host]
         running.remove(lookup)
-        # An answer serves everyone who waits for this name, whichever look-up they joined.
+        # A successful result also serves the waiters of the other lookup for this name.
         answered = [lookup, *running] if not isinstance(result, OSError) else [lookup]
         if not running:
             del self._in_flight[lookup.host]
@@ -117,10 +115,10 @@ class SystemResolver:
 
 
 def literal_address(host: str) -> str | None:
-    """The address that ``host`` spells, or None for a name.
+    """Return the canonical address if ``host`` is an IP literal, or None if it is a name.
 
-    Beside the usual forms this takes every spelling that ``inet_aton`` and so ``getaddrinfo`` would take
-    (``127.1``, ``2130706433``, ``0x7f000001``, ``0177.0.0.1``): they are judged as what they mean.
+    Accepts every form that ``inet_aton`` and ``getaddrinfo`` do (``127.1``, ``2130706433``, ``0x7f000001``,
+    ``0177.0.0.1``), so that the SSRF check sees the real address.
     """
     try:
         address = ipaddress.ip_address(host)
@@ -137,9 +135,9 @@ def literal_address(host: str) -> str | None:
 
 
 def public_name(host: str) -> str:
-    """A dotted name made absolute, so that no search domain and no line of ``/etc/hosts`` answers for it.
+    """Make a dotted name fully qualified, so that search domains and ``/etc/hosts`` do not apply.
 
-    A name without a dot (``localhost``, a container's name) is left alone: it means the local one.
+    A name without a dot, such as ``localhost`` or a container name, is local and is returned unchanged.
     """
     if "." in host and not host.endswith("."):
         return host + "."
@@ -147,7 +145,7 @@ def public_name(host: str) -> str:
 
 
 def system_lookup(host: str, port: int) -> list[str]:
-    """One blocking ``getaddrinfo`` for TCP, duplicates dropped, order kept."""
-    # Bytes keep Python's own IDNA codec out: the name has been prepared already.
+    """Resolve a host for TCP with a blocking ``getaddrinfo``, and return its unique addresses in order."""
+    # Passing bytes bypasses Python's IDNA codec. The name is already encoded.
     answer = socket.getaddrinfo(host.encode("ascii"), port, type=socket.SOCK_STREAM, proto=socket.IPPROTO_TCP)
     return list(dict.fromkeys(str(entry[4][0]) for entry in answer))

@@ -1,4 +1,4 @@
-"""The sender: one request in, one observation out."""
+"""The HTTP client's entry point: sends a request and returns a response or failure."""
 
 from __future__ import annotations
 
@@ -17,14 +17,17 @@ _CLOSED = Failure(Phase.CONNECT, Fault.OURS, sent=False, detail="closed")
 
 
 class Sender:
-    """Sends requests over HTTP/1.1, each at most once.
+    """Sends HTTP/1.1 requests, each at most once.
 
-    One call of :meth:`send` is at most one request on the wire: nothing is followed, retried, decompressed
-    or taken from the environment. It belongs to the event loop that it is first used on.
+    It does not follow redirects, retry, decompress or read proxy settings from the environment. An instance is bound to
+    the event loop that first uses it.
 
-    ``max_connections`` and ``max_per_endpoint`` bound the open connections. ``idle_s`` is how long one is
-    kept for reuse (seconds; receivers commonly close theirs after 5), ``max_age_s`` how long one is used at
-    all, so that the name is resolved and judged again.
+    Args:
+        max_connections: Maximum number of open connections in total.
+        max_per_endpoint: Maximum number of open connections per endpoint.
+        idle_s: Seconds to keep an idle connection. Receivers commonly close theirs after 5.
+        max_age_s: Seconds after which a connection is retired, so that DNS and the SSRF check run again.
+        resolver: DNS resolver. Defaults to :class:`SystemResolver`.
     """
 
     def __init__(
@@ -51,15 +54,13 @@ class Sender:
 
     @property
     def connections(self) -> int:
-        """Slots in use: connections open, idle ones included, or being dialled."""
+        """The number of active, idle and opening connections."""
         return 0 if self._pools is None else self._pools.taken
 
     async def send(self, request: Request | Prepared) -> Observation:
-        """Send ``request`` and say what was seen.
+        """Send ``request`` and return the response or failure within ``request.timeouts``.
 
-        Never raises but CancelledError, and what ``request.on_send`` raises: either closes the connection and frees
-        its slot. Every deadline of
-        ``request.timeouts`` holds, whatever the receiver does.
+        Raises only CancelledError and exceptions from ``request.on_send``. Both close the connection and free its slot.
         """
         fork.check()
         pools = self._pools
@@ -67,7 +68,7 @@ class Sender:
             pools = self._pools = self._make_pools()
         now = pools.loop.time()
         total_at = now + request.timeouts.total
-        # The common case costs no await before the write: a warm connection that is certainly silent.
+        # Fast path: write to an idle connection with no pending data, without awaiting first.
         pool = pools.pool(request.endpoint)
         connection = None
         if pool.idle and not request.fresh and not self._closed:
@@ -85,13 +86,13 @@ class Sender:
             waiter = connection.exchange(request, now, total_at)
             return await waiter
         except BaseException:
-            # Where it has been settled meanwhile, the connection may already serve somebody else.
+            # If the request has already completed, another request may be using the connection.
             if waiter is None or connection.waiter is waiter:
                 connection.abort()
             raise
 
     async def close(self, grace_s: float = 1.0) -> None:
-        """Close every connection. Exchanges under way end as lost, later ones are refused, unsent."""
+        """Close all connections. Requests in flight fail as lost, and later requests fail as unsent."""
         self._closed = True
         if self._pools is not None:
             await self._pools.close(grace_s)
@@ -99,7 +100,7 @@ class Sender:
     # -- the slow path ---------------------------------------------------------------------------
 
     async def _acquire(self, pools: Pools, request: Request | Prepared, total_at: float) -> Connection | Failure:
-        """A connection that is fit for a request at this very moment, or why there is none."""
+        """Return a connection that is ready for a request, or the failure that prevented getting one."""
         while not self._closed:
             pool = pools.pool(request.endpoint)
             got = pools.take(pool, fresh=request.fresh)
@@ -115,10 +116,10 @@ class Sender:
         return _CLOSED
 
     async def _recheck(self, connection: Connection) -> Connection | None:
-        """``connection`` once the loop has read what waits for it, or None if it is not to be used.
+        """Check a connection that has pending data. Return it if it is still usable, otherwise None.
 
-        On a clear idle connection, anything that can be read is an end or an offence. Under TLS it may
-        be a session ticket, and on a new one it says why: there the loop gets its turn to read it first.
+        On an idle plaintext connection, pending data means a close or a protocol violation. With TLS it may be a
+        session ticket, and on a new connection it explains the failure, so the event loop reads it first.
         """
         if connection.secure or connection.served == 0:
             try:

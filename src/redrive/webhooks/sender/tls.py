@@ -1,4 +1,4 @@
-"""TLS settings turned into contexts, and TLS errors into short codes."""
+"""Creation of SSL contexts and mapping of TLS errors to short codes."""
 
 from __future__ import annotations
 
@@ -25,25 +25,25 @@ _VERIFY_CODES = {
     62: "hostname_mismatch",
     64: "address_mismatch",
 }
-"""OpenSSL's X509_V_ERR numbers, named. The message itself would carry the host name."""
+"""Names for OpenSSL's X509_V_ERR codes. OpenSSL's messages are not used because they contain the host name."""
 
 NO_AUTHORITIES: Final = "no_authorities"
-"""``Failure.detail`` where this host trusts nobody, so that no certificate whatsoever could be accepted."""
+"""``Failure.detail`` when this host has no CA certificates and cannot verify any server."""
 _HASHED = re.compile(r"[0-9a-f]{8}\.[0-9]+")
-"""What OpenSSL looks for in a folder of authorities."""
+"""File names that OpenSSL looks for in a CA directory."""
 
 _Stamp = tuple[tuple[int, int, int] | None, ...]
 
 
 class TlsContexts:
-    """Contexts by settings, at most ``limit``; made again when one of their files changes."""
+    """LRU cache of up to ``limit`` SSL contexts. A context is rebuilt when one of its files changes."""
 
     def __init__(self, limit: int = 256) -> None:
         self._limit = limit
         self._made: OrderedDict[Tls, tuple[_Stamp, ssl.SSLContext]] = OrderedDict()
 
     def get(self, tls: Tls) -> ssl.SSLContext:
-        """Raises OSError (``ssl.SSLError`` included): key material cannot be used, or there are no authorities."""
+        """Return the context for ``tls``. Raises OSError if a file is unusable or there are no CA certificates."""
         stamp = tuple(_stamp(path) for path in (tls.ca_file, tls.client_cert_file, tls.client_key_file))
         found = self._made.get(tls)
         if found is not None and found[0] == stamp:
@@ -58,11 +58,11 @@ class TlsContexts:
 
 
 class NoAuthorities(OSError):
-    """The host has no certificate authorities, as slim images and new installations of Python on macOS."""
+    """The host has no CA certificates, which is common in slim images and new Python installations on macOS."""
 
 
 def has_authorities() -> bool:
-    """Whether this host could accept any certificate at all without a ``ca_file``."""
+    """Return whether this host has system CA certificates."""
     try:
         _make(Tls())
     except NoAuthorities:
@@ -71,7 +71,7 @@ def has_authorities() -> bool:
 
 
 def _has_folder_of_authorities() -> bool:
-    """OpenSSL reads a folder file by file during a handshake, so that a new context does not count them."""
+    """Check for a CA directory. OpenSSL loads it during handshakes, so a new context does not count its files."""
     paths = ssl.get_default_verify_paths()
     folders = map(Path, os.environ.get(paths.openssl_capath_env, paths.openssl_capath).split(os.pathsep))
     return any(_HASHED.fullmatch(file.name) for folder in folders if folder.is_dir() for file in folder.iterdir())
@@ -101,19 +101,19 @@ def _make(tls: Tls) -> ssl.SSLContext:
 
 
 def tls_code(exc: ssl.SSLError) -> tuple[Fault, str]:
-    """What an OpenSSL error means, and its short code."""
+    """Map an OpenSSL error to a fault and a short code."""
     if isinstance(exc, ssl.SSLCertVerificationError):
         return Fault.CERTIFICATE, _VERIFY_CODES.get(exc.verify_code, f"verify_{exc.verify_code}")
     reason = (exc.reason or type(exc).__name__).lower()[:60]
     if "alert" in reason and ("certificate" in reason or "unknown_ca" in reason):
-        return Fault.CERTIFICATE, reason  # the peer did not like ours, or got none
+        return Fault.CERTIFICATE, reason  # the client certificate was rejected or missing
     if "eof" in reason:
         return Fault.LOST, reason
     return Fault.REFUSED, reason
 
 
 def unusable(tls: Tls) -> tuple[str, str] | None:
-    """The setting whose file cannot be used on this host, and a short code that says why; None if all can."""
+    """Return (setting name, reason code) for the first unusable TLS file, or None if all are usable."""
     for setting in ("ca_file", "client_cert_file", "client_key_file"):
         path = getattr(tls, setting)
         try:
@@ -132,7 +132,7 @@ def unusable(tls: Tls) -> tuple[str, str] | None:
 
 
 def key_material_failure(exc: OSError, tls: Tls) -> Failure:
-    """The failure of an exchange whose own key material cannot be used."""
+    """Build the failure for a request whose local TLS files are unusable."""
     if isinstance(exc, NoAuthorities):
         return Failure(Phase.TLS, Fault.OURS, sent=False, detail=NO_AUTHORITIES)
     code = "_".join(unusable(tls) or (_code(exc),))
