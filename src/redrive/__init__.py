@@ -1,8 +1,8 @@
-"""Webhooks, jobs and cleanup sweeps that survive crashes, stop after a budget, and can be replayed safely.
+"""Webhooks, jobs and cleanup sweeps that survive crashes, have finite retry budgets and can be replayed safely.
 
-``Redrive`` is the one object a user makes. Beside it stand what its arguments are made of, what handlers are told and
-raise, and what callers get and catch. Importing this package loads no driver, HTTP client, command line or web module:
-names are resolved on first use.
+Start with ``Redrive``, the application object. This package also exports its settings classes, the handler context and
+signals, result types and errors. Names are imported on first use, so importing the package loads no database driver,
+HTTP client, CLI or web framework.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The command ``redrive``, also as ``python -m redrive``."""
+"""Entry point of the ``redrive`` command and ``python -m redrive``."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import sys
 
 
 def main() -> None:
-    """Run the command line. An interrupt while it is still being loaded ends it without a traceback, too."""
+    """Run the CLI. Ctrl-C exits without a traceback, even during imports."""
     try:
         from redrive.cli.main import main as run
 

@@ -1,4 +1,4 @@
-"""``Redrive``: the one object a user makes."""
+"""The ``Redrive`` application object."""
 
 from __future__ import annotations
 
@@ -42,19 +42,34 @@ __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
 
 
 class Redrive(HandlerRegistry):
-    """An application on one ledger: a producer that has handlers, and can work. Making one opens nothing.
+    """An application that registers handlers, enqueues jobs, publishes webhooks and runs workers.
 
-    ``environment`` must be the name that the ledger is stamped with. ``address_policy`` says which addresses
-    webhooks may be sent to beside the public internet on port 443. ``retention``, for example
-    ``{"delivered": "90d"}``, lets workers take what ended that long ago; without it all is kept. ``limits``, for
-    example ``{"tenant": {"acme": {"rate": "5/s"}}}`` as in a file's table, is what its workers put in force where no
-    operator has set others; None leaves all as it is. ``schedules`` are a file's table too: they run handlers by name,
-    beside those of :meth:`schedule`, and in place of one of the same name. ``cleanup`` is a file's table of retention
-    policies, by which old rows of your own tables go (docs/sweeps.md). ``recovery``, for example
-    ``{"approve_over": 500}``, says how dead work may be brought back. ``path`` and ``producer`` say on the ledger where
-    an enqueue came from (inside the caller's own transaction the path is ``connection``). With ``check_schemas``
-    publishing refuses what its event type's schema does not allow; otherwise that is dead-lettered when its turn comes.
-    ``clock`` (microseconds UTC) and ``random`` are for tests.
+    The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery`` and ``cleanup``
+    take the same structure as their tables in ``redrive.toml``.
+
+    Args:
+        ledger: URL of the SQLite or PostgreSQL database.
+        environment: Environment name, which must match the one stored in the ledger.
+        worker: Worker settings, such as concurrency and lease duration.
+        max_payload_bytes: Maximum payload size, up to 256 MiB. Defaults to 1 MiB.
+        address_policy: SSRF policy for webhooks. By default, only public HTTPS on port 443 is allowed.
+        retention: When workers delete finished deliveries, such as ``{"delivered": "90d"}``. By default nothing is
+            deleted.
+        limits: Limits that workers apply unless an operator has overridden them, such as ``{"tenant": {"acme": {"rate":
+            "5/s"}}}``. None leaves the stored limits unchanged.
+        schedules: Recurring jobs, in addition to those registered with :meth:`schedule`. An entry replaces a registered
+            schedule of the same name.
+        recovery: Replay limits and approval rules, such as ``{"approve_over": 500}``.
+        cleanup: Cleanup policies that delete old rows from your own tables.
+        producer: Caller name recorded with each enqueue. Defaults to ``host:pid``.
+        path: Interface name recorded with each enqueue. Enqueues in your own transaction record ``connection``.
+        clock: Returns Unix time in microseconds. For tests.
+        random: Returns a random number in [0, 1). For tests.
+        check_schemas: Reject events that fail their JSON Schema when they are published. By default they are accepted,
+            and dead-lettered at delivery time.
+
+    Raises:
+        InvalidInput: A setting is invalid.
     """
 
     def __init__(
@@ -117,11 +132,11 @@ class Redrive(HandlerRegistry):
             self.rejections.count_error(lambda: catalog.schemas().refuse_invalid(order.events))
         return order
 
-    # What operators and workers use.
+    # Management APIs.
 
     @property
     def address_policy(self) -> AddressPolicy:
-        """What the address guard allows."""
+        """The SSRF policy: the addresses and ports that webhooks may reach."""
         if self._guard is None:
             from redrive.webhooks.guard import AddressPolicy
 
@@ -130,7 +145,7 @@ class Redrive(HandlerRegistry):
 
     @address_policy.setter
     def address_policy(self, allowed: AddressPolicy) -> None:
-        """A worker that runs keeps the one that it began with."""
+        """Set the SSRF policy. Running workers keep the policy that they started with."""
         self._guard = allowed
 
     @property
@@ -142,29 +157,29 @@ class Redrive(HandlerRegistry):
 
     @property
     def limits(self) -> Limits:
-        """What gates permit: set, clear, list."""
+        """API to set, clear and list rate, concurrency and queue depth limits."""
         from redrive.operations.limits import Limits
 
         return Limits(self.ledger, self.configured_limits)
 
     @property
     def operations(self) -> Operations:
-        """What an operator asks and does: search, show, timeline, cancel, counts, status, verify."""
+        """Operator API to search, inspect and cancel deliveries, get status and verify the ledger."""
         from redrive.operations.operator_api import Operations
 
         return Operations(self.ledger)
 
     @property
     def audit(self) -> Audit:
-        """Who changed what, why and from where: list, export, verify, checkpoints."""
+        """API to list, export, verify and checkpoint the audit log."""
         from redrive.operations.audit import Audit
 
         return Audit(self.ledger)
 
     def metrics(self) -> str:
-        """What the ledger says of the whole fleet now, for Prometheus, in its text format. Blocks.
+        """Return metrics for all workers in the Prometheus text format. Blocks while querying the ledger.
 
-        One process of a fleet is asked: whichever it is, the answer is the same. See docs/metrics.md.
+        Every process returns the same values, so scrape only one.
         """
         from redrive.insight.metrics import exposition
 
@@ -172,42 +187,42 @@ class Redrive(HandlerRegistry):
 
     @property
     def tokens(self) -> Tokens:
-        """Who may use the console and the API: create, list, revoke."""
+        """API to create, list and revoke access tokens for the console and REST API."""
         from redrive.auth.tokens import Tokens
 
         return Tokens(self.ledger)
 
     @property
     def plans(self) -> Plans:
-        """Bringing dead deliveries back: what is to come back, frozen, and approved where that is needed."""
+        """API to plan and approve replays of dead letters."""
         from redrive.recovery.plans import Plans
 
         return Plans(self.ledger, self.recovery)
 
     @property
     def releases(self) -> Releases:
-        """Bringing dead deliveries back: releasing plans, halting, going on."""
+        """API to start, halt and resume planned replays of dead letters."""
         from redrive.recovery.releases import Releases
 
         return Releases(self.ledger)
 
     @property
     def schedules(self) -> Schedules:
-        """What runs at its times: list, history, runs that somebody asks for, pauses."""
+        """API to list, trigger and pause schedules, and to view their history."""
         from redrive.scheduling.schedules import Schedules
 
         return Schedules(self.ledger, self.known_schedules)
 
     @property
     def letters(self) -> Letters:
-        """Dead letters that are not to come back as they are: discarding and correcting them."""
+        """API to discard dead letters or resend them with a corrected payload."""
         from redrive.recovery.dead_letters import Letters
 
         return Letters(self.ledger, self.correction)
 
     @property
     def cleaning(self) -> Cleaning:
-        """The retention policies of this application."""
+        """The application's cleanup policies."""
         if self._cleaning is None:
             from redrive.runtime.sweep_handlers import Cleaning
 
@@ -216,19 +231,25 @@ class Redrive(HandlerRegistry):
 
     @property
     def sweeps(self) -> Sweeps:
-        """Cleanup by retention policies: install, plan, run, report."""
+        """API to install cleanup policies, and to plan, run and report on their sweeps."""
         return self.cleaning.sweeps
 
-    # Work.
+    # Running workers.
 
     def run(
         self, *, until_idle: bool = False, burst: bool = False, linger: float | timedelta | str = 0.0
     ) -> Rest | None:
-        """Work in this process until SIGTERM or SIGINT, or until nothing of these handlers is left to do.
+        """Run a worker in this process, by default until SIGTERM or SIGINT.
 
-        With ``until_idle`` it stays for retries too, which by default take a day or more (docs/defaults.md).
-        A ``burst`` ends once nothing is due and nothing runs here, and that for ``linger`` (seconds, or as ``30s``);
-        work that waits for a later time does not keep it. It returns when the next is due; otherwise None is returned.
+        Args:
+            until_idle: Exit when this application's handlers have no deliveries left. This waits for retries, which can
+                take a day or more with the default policies.
+            burst: Exit when nothing is due or running in this worker, without waiting for future deliveries.
+            linger: With ``burst``, how long to stay idle before exiting: seconds, a timedelta or a string such as
+                ``30s``.
+
+        Returns:
+            With ``burst``, a :class:`Rest` that tells when the next delivery is due. Otherwise None.
         """
         from redrive.runtime.runner import run
 
@@ -242,7 +263,18 @@ class Redrive(HandlerRegistry):
         linger: float | timedelta | str = 0.0,
         stop: asyncio.Event | None = None,
     ) -> Rest | None:
-        """As :meth:`run`, in the caller's event loop; set ``stop`` to drain and return. Installs no signal handlers."""
+        """Run a worker in the current event loop, without installing signal handlers.
+
+        Args:
+            until_idle: Exit when no deliveries are left, including future retries.
+            burst: Exit when nothing is due or running in this worker.
+            linger: With ``burst``, how long to stay idle before exiting: seconds, a timedelta or a string such as
+                ``30s``.
+            stop: Set this event to shut down gracefully.
+
+        Returns:
+            With ``burst``, a :class:`Rest` that tells when the next delivery is due. Otherwise None.
+        """
         from redrive.runtime.runner import work
 
         return await work(self, until_idle=until_idle, burst=burst, linger=linger, stop=stop)

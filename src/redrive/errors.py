@@ -1,32 +1,29 @@
-"""Every error redrive raises on purpose, in one tree.
+"""The exception hierarchy.
 
 ::
 
     RedriveError
-    ├── InvalidInput              what the caller said cannot be accepted; nothing was changed
+    ├── InvalidInput              an argument is invalid; nothing was changed
     │   ├── ConfigError           a setting is unknown, obsolete or out of range
-    │   ├── PayloadInvalid        a payload that is not valid JSON, or not what its schema allows
-    │   ├── PayloadTooLarge       a payload over the limit
-    │   ├── UnknownHandler        enqueue for a handler that this application does not have
-    │   └── ForbiddenAddress      a destination that the address guard refuses
-    ├── Conflict                  the request contradicts what is already recorded
-    ├── TooMuchWaiting            a ceiling on what may wait is reached; nothing was accepted
-    ├── NotFound                  nothing by that name or ID
-    ├── Forbidden                 the actor's role or tenants do not allow it; nothing was changed
-    ├── Unauthenticated           nobody is known by this token, or it has ended
-    ├── MaybeDone                 a server lost its ledger meanwhile: look before you ask again
-    └── LedgerError               the ledger cannot serve the request
+    │   ├── PayloadInvalid        a payload is not valid JSON or does not match its schema
+    │   ├── PayloadTooLarge       a payload exceeds the size limit
+    │   ├── UnknownHandler        the handler is not registered in this application
+    │   └── ForbiddenAddress      SSRF protection blocks the destination
+    ├── Conflict                  the request conflicts with stored data
+    ├── TooMuchWaiting            a queue depth limit was reached; nothing was accepted
+    ├── NotFound                  the name or ID does not exist
+    ├── Forbidden                 the actor lacks permission; nothing was changed
+    ├── Unauthenticated           the token is unknown, expired or revoked
+    ├── MaybeDone                 the request may have been applied; check before retrying
+    └── LedgerError               the ledger database cannot serve the request
         ├── NotALedger            the file or database is not a redrive ledger
-        ├── LedgerVersion         the ledger's schema is older or newer than this release can use
+        ├── LedgerVersion         the schema is too old or too new for this version
         ├── EnvironmentMismatch   the ledger belongs to another environment
-        ├── LedgerReadOnly        the ledger cannot be written
-        ├── LedgerBusy            another process held the ledger for longer than the wait
-        ├── LedgerUnavailable     the ledger's server cannot be reached now
-        ├── LedgerFull            no space left for the ledger
-        └── LedgerCorrupt         the ledger's contents contradict themselves
-
-Each error has a stable ``code`` for programs, an ``exit_status`` for the command line and an
-``http_status`` for the API. ``param`` names the offending input, ``hint`` says what to do.
+        ├── LedgerReadOnly        the ledger is not writable
+        ├── LedgerBusy            waiting for a database lock timed out
+        ├── LedgerUnavailable     the database server is unreachable
+        ├── LedgerFull            the database is out of disk space
+        └── LedgerCorrupt         the ledger's data is inconsistent
 """
 
 from __future__ import annotations
@@ -35,10 +32,15 @@ from typing import ClassVar
 
 
 class RedriveError(Exception):
-    """Base of every error that redrive raises on purpose.
+    """Base class of all redrive errors. Messages never contain a secret, payload or response body.
 
-    ``str(error)`` says what is wrong and where; ``hint``, when present, says what to do about it, and a traceback
-    shows it too. No message ever contains a secret, a payload or a response body.
+    Attributes:
+        message: Description of the problem, also returned by ``str(error)``.
+        param: Name of the invalid input, if any.
+        hint: How to fix the problem, if known. Also shown in tracebacks.
+        code: Stable machine-readable identifier.
+        exit_status: Exit code of the CLI.
+        http_status: Status code of the REST API.
     """
 
     code: ClassVar[str] = "error"
@@ -54,12 +56,12 @@ class RedriveError(Exception):
             self.add_note(f"hint: {hint}")
 
     def as_dict(self) -> dict[str, str | float | None]:
-        """The error as the API and ``-o json`` print it."""
+        """Return the error in the format used by the REST API and ``-o json``."""
         return {"code": self.code, "message": self.message, "param": self.param, "hint": self.hint}
 
 
 class InvalidInput(RedriveError):
-    """What the caller said cannot be accepted. Nothing was changed."""
+    """An argument is invalid. Nothing was changed."""
 
     code = "invalid_input"
     exit_status = 2
@@ -73,32 +75,32 @@ class ConfigError(InvalidInput):
 
 
 class PayloadInvalid(InvalidInput):
-    """A payload is not valid JSON, or not what its schema allows."""
+    """A payload is not valid JSON or does not match its schema."""
 
     code = "payload_invalid"
 
 
 class PayloadTooLarge(InvalidInput):
-    """A payload is over the limit."""
+    """A payload exceeds the configured size limit."""
 
     code = "payload_too_large"
     http_status = 413
 
 
 class UnknownHandler(InvalidInput):
-    """A delivery was enqueued for a handler that this application does not have."""
+    """A job names a handler that is not registered in this application."""
 
     code = "unknown_handler"
 
 
 class ForbiddenAddress(InvalidInput):
-    """A destination's URL or address is one that the address guard refuses."""
+    """SSRF protection blocks the destination's URL or address."""
 
     code = "forbidden_address"
 
 
 class Conflict(RedriveError):
-    """The request contradicts what is already recorded (for example, the same key with another payload)."""
+    """The request conflicts with stored data, such as an idempotency key reused with a different payload."""
 
     code = "conflict"
     exit_status = 6
@@ -106,10 +108,10 @@ class Conflict(RedriveError):
 
 
 class TooMuchWaiting(RedriveError):
-    """A ceiling on what may wait is reached. Nothing was accepted, and trying again later is safe.
+    """A queue depth limit was reached. Nothing was accepted, and it is safe to retry later.
 
-    ``retry_after_s`` is when to try again, in seconds from now: when room is expected, as far as that is known. None
-    where the call alone is more than may wait.
+    Attributes:
+        retry_after_s: Estimated seconds until the queue has room. None if the call by itself exceeds the limit.
     """
 
     code = "too_much_waiting"
@@ -127,19 +129,19 @@ class TooMuchWaiting(RedriveError):
         return self.retry_after_s is not None
 
     def as_dict(self) -> dict[str, str | float | None]:
-        """The error as the API and ``-o json`` print it."""
+        """Return the error in the format used by the REST API and ``-o json``."""
         return {**super().as_dict(), "retry_after_s": self.retry_after_s}
 
 
 class NotFound(RedriveError):
-    """Nothing by that name or ID."""
+    """The requested name or ID does not exist."""
 
     code = "not_found"
     http_status = 404
 
 
 class Forbidden(RedriveError):
-    """The actor's role or tenants do not allow it. Nothing was changed."""
+    """The actor lacks the required role or tenant access. Nothing was changed."""
 
     code = "forbidden"
     exit_status = 4
@@ -147,7 +149,7 @@ class Forbidden(RedriveError):
 
 
 class Unauthenticated(RedriveError):
-    """Nobody is known by this token, or it has ended."""
+    """The access token is unknown, expired or revoked."""
 
     code = "unauthenticated"
     exit_status = 4
@@ -155,14 +157,14 @@ class Unauthenticated(RedriveError):
 
 
 class MaybeDone(RedriveError):
-    """The ledger was lost, and may have done this before. Asked again it would be done anew: look first."""
+    """The database connection was lost and the request may have been applied. Check first: a retry could repeat it."""
 
     code = "maybe_done"
     http_status = 503
 
 
 class LedgerError(RedriveError):
-    """The ledger cannot serve the request."""
+    """The ledger database cannot serve the request."""
 
     code = "ledger"
     http_status = 503
@@ -175,13 +177,13 @@ class NotALedger(LedgerError):
 
 
 class LedgerVersion(LedgerError):
-    """The ledger's schema is older (migrate it) or newer (upgrade redrive) than this release can use."""
+    """The ledger's schema is too old (run ``redrive migrate``) or too new (upgrade redrive) for this version."""
 
     code = "ledger_version"
 
 
 class EnvironmentMismatch(LedgerError):
-    """The ledger is stamped with another environment's name."""
+    """The ledger belongs to a different environment than the configured one."""
 
     code = "environment_mismatch"
     exit_status = 4
@@ -195,24 +197,24 @@ class LedgerReadOnly(LedgerError):
 
 
 class LedgerBusy(LedgerError):
-    """Another process held the ledger's write lock for longer than the wait. Trying again is safe."""
+    """Waiting for another process's database lock timed out. It is safe to retry."""
 
     code = "ledger_busy"
 
 
 class LedgerUnavailable(LedgerError):
-    """The ledger's server cannot be reached, or turns connections away. Trying again is safe."""
+    """The database server is unreachable or is refusing connections. It is safe to retry."""
 
     code = "ledger_unavailable"
 
 
 class LedgerFull(LedgerError):
-    """No space is left for the ledger. Nothing was half-written."""
+    """The database is out of disk space. No partial changes were written."""
 
     code = "ledger_full"
 
 
 class LedgerCorrupt(LedgerError):
-    """The ledger's contents contradict themselves."""
+    """The ledger's data is damaged or inconsistent."""
 
     code = "ledger_corrupt"

@@ -1,4 +1,4 @@
-"""Logs as JSON lines, each with the delivery that it is about, and without anybody's data."""
+"""Structured JSON logging that identifies the current delivery and omits user data."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from redrive.errors import RedriveError
 
 
 class Attempt(NamedTuple):
-    """What a record says of its attempt. Whatever a handler starts may keep it for long, so it has no payload."""
+    """Log context for an attempt. It excludes the payload, because tasks started by a handler may keep it alive."""
 
     delivery_id: bytes
     handler: str
@@ -32,11 +32,11 @@ _FRAMES: Final = 10
 
 
 _is_read = False
-"""Whether anything here asks which attempt a record is about."""
+"""Whether a :class:`JsonFormatter` has been created. Log context is tracked only then."""
 
 
 def begin(lease: Lease) -> None:
-    """From here on this task, its threads and whatever they start are about an attempt."""
+    """Set the log context for the current task and for the threads and tasks that inherit its context."""
     if not _is_read:
         return
     _ATTEMPT.set(
@@ -45,11 +45,11 @@ def begin(lease: Lease) -> None:
 
 
 class JsonFormatter(logging.Formatter):
-    """One JSON object for each record, for any logger: ``{"()": "redrive.logs.JsonFormatter"}`` in a ``dictConfig``.
+    """Formats log records as JSON lines. Use ``{"()": "redrive.logs.JsonFormatter"}`` in ``dictConfig``.
 
-    What is logged while an attempt runs says which: ``delivery_id``, ``handler``, ``tenant``, ``destination``,
-    ``generation`` and ``attempt``. Of an exception it has the class and the place, and never the text, which may hold a
-    payload or a password: that is only in the text log.
+    Records from any logger during an attempt include ``delivery_id``, ``handler``, ``tenant``, ``destination``,
+    ``generation`` and ``attempt``. Exceptions are logged by class and location. Their messages may contain payloads or
+    passwords, so they appear only in the text log format.
     """
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
@@ -58,7 +58,7 @@ class JsonFormatter(logging.Formatter):
         super().__init__(*args, **kwargs)
 
     def format(self, record: logging.LogRecord) -> str:
-        """As :class:`logging.Formatter`'s."""
+        """Return the record as one line of JSON."""
         message = _message(record)
         at = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds")
         shown: dict[str, Any] = {
@@ -80,7 +80,7 @@ class JsonFormatter(logging.Formatter):
 
 
 def _message(record: logging.LogRecord) -> str:
-    """The message, with the class of an exception where that is not our own: a driver's text may quote a row."""
+    """Format the message, replacing third-party exceptions with their class names since they may quote row data."""
     given = record.args
     if isinstance(given, tuple):
         given = tuple(_harmless(one) for one in given)

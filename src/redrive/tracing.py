@@ -1,13 +1,12 @@
-"""OpenTelemetry spans, from what was accepted to each attempt and its request.
+"""OpenTelemetry spans for enqueues, attempts and webhook requests.
 
-A delivery's trace has the delivery's ID: nothing has to be stored, and whichever worker attempts it goes on with the
-trace. What brings a dead delivery back begins another trace, linked to the first. Whoever enqueued it has a trace of
-their own, linked both ways.
+A delivery's trace ID is its delivery ID, so any worker can continue the trace without stored context. A replay starts a
+new trace linked to the original. The enqueuing caller's trace is linked in both directions.
 
-It is off until :func:`enable` is called, or ``opentelemetry-instrument`` runs the process, and imports nothing before.
-No span has a payload, a URL's path, a header or an exception's text.
+Tracing is off, and OpenTelemetry is not imported, until :func:`enable` is called or the process runs under
+``opentelemetry-instrument``. Spans never contain payloads, URL paths, headers or exception messages.
 
-The conventions: https://opentelemetry.io/docs/specs/semconv/messaging/ (in development).
+Attributes follow https://opentelemetry.io/docs/specs/semconv/messaging/ (in development).
 """
 
 from __future__ import annotations
@@ -26,16 +25,20 @@ if TYPE_CHECKING:
     from opentelemetry.trace import Link, Span, Tracer, TracerProvider
 
 HEADER: Final = b"Traceparent"
-"""Of the request, so that the receiver's spans join the trace (W3C Trace Context)."""
+"""The W3C Trace Context request header, which lets the receiver's spans join the trace."""
 _identity: ContextVar[bytes | None] = ContextVar("redrive_trace", default=None)
 active: Tracing | None = None
-"""What makes the spans of this process; None: nothing does."""
+"""This process's tracing instance, or None if tracing is off."""
 
 
 def enable(tracer_provider: TracerProvider | None = None) -> None:
-    """Make spans from now on, with this provider or the global one. Call it before a worker starts.
+    """Enable tracing. Call this before starting a worker.
 
-    Raises :class:`~redrive.errors.ConfigError` where OpenTelemetry is not installed.
+    Args:
+        tracer_provider: Provider to use. Defaults to the global provider.
+
+    Raises:
+        ConfigError: OpenTelemetry is not installed.
     """
     global active
     try:
@@ -46,25 +49,25 @@ def enable(tracer_provider: TracerProvider | None = None) -> None:
 
 
 def disable() -> None:
-    """Make no more spans."""
+    """Disable tracing in this process."""
     global active
     active = None
 
 
 class Instrumentor:
-    """What ``opentelemetry-instrument`` calls."""
+    """Entry point for ``opentelemetry-instrument``."""
 
     def instrument(self, *, tracer_provider: TracerProvider | None = None, **_: Any) -> None:
-        """As :func:`enable`."""
+        """Enable tracing. See :func:`enable`."""
         enable(tracer_provider)
 
     def uninstrument(self, **_: Any) -> None:
-        """As :func:`disable`."""
+        """Disable tracing."""
         disable()
 
 
 class Tracing:
-    """Makes the spans of one process."""
+    """Creates the spans of one process."""
 
     def __init__(self, provider: TracerProvider | None) -> None:
         self._provider = provider
@@ -72,7 +75,7 @@ class Tracing:
 
     @property
     def _tracer(self) -> Tracer:
-        """Ours alone, so that it can be told which trace a span begins. The provider may come after us."""
+        """A dedicated tracer with a custom ID generator. Created lazily, since the provider may be set later."""
         if self._made is not None:
             return self._made
         from opentelemetry import trace
@@ -80,13 +83,13 @@ class Tracing:
         from redrive import __version__
 
         tracer: Any = trace.get_tracer("redrive", __version__, self._provider)
-        if hasattr(tracer, "id_generator"):  # of the SDK
+        if hasattr(tracer, "id_generator"):  # only SDK tracers have one
             tracer.id_generator = _Identities(tracer.id_generator)
             self._made = tracer
         return tracer  # type: ignore[no-any-return]
 
     def accepted(self, made: Iterable[tuple[str, Enqueued]], begun_ns: int) -> None:
-        """A ``send`` span for each new delivery, by its event type or handler."""
+        """Emit a ``send`` span for each new delivery, named after its event type or handler."""
         from opentelemetry import trace
 
         caller = trace.get_current_span()
@@ -97,7 +100,7 @@ class Tracing:
                 caller.add_link(sent.get_span_context())
 
     def replayed(self, replays: Iterable[tuple[bytes, int]]) -> None:
-        """A span for each dead delivery that comes back, linked to the trace of the delivery."""
+        """Emit a span for each replayed delivery, linked to its original trace."""
         from opentelemetry import trace
 
         for delivery_id, generation in replays:
@@ -106,7 +109,7 @@ class Tracing:
             self._begin(replay_id(delivery_id, generation), "replay", attributes, [first])
 
     async def process(self, lease: Lease, work: Awaitable[Outcome | None]) -> Outcome | None:
-        """Await an attempt's work in a ``process`` span. Spans that the handler makes are inside."""
+        """Await an attempt inside a ``process`` span, which becomes the parent of the handler's spans."""
         from opentelemetry import trace
 
         begins = replay_id(lease.delivery_id, lease.generation) if lease.generation else lease.delivery_id
@@ -130,7 +133,7 @@ class Tracing:
             return outcome
 
     def call(self, address: str, port: int) -> Call:
-        """The span of one request, which is about to be made."""
+        """Start the span for an outgoing HTTP request."""
         from opentelemetry import trace
 
         attributes: dict[str, Any] = {"http.request.method": "POST", "server.address": address, "server.port": port}
@@ -139,7 +142,7 @@ class Tracing:
     def _begin(
         self, identity: bytes, name: str, attributes: dict[str, Any], links: list[Link], begun_ns: int | None = None
     ) -> Span:
-        """The first span of a trace, which lasted until now."""
+        """Emit a trace's root span, ending now."""
         from opentelemetry import context, trace
 
         token = _identity.set(identity)
@@ -153,7 +156,7 @@ class Tracing:
         return span
 
     def _within(self, identity: bytes) -> Context:
-        """As a child of a trace's first span, wherever that was made. It is sampled if that was."""
+        """Reconstruct the context and sampling decision of a root span, which another process may have created."""
         from opentelemetry import context, trace
 
         number, flags = _trace_of(identity), trace.TraceFlags(trace.TraceFlags.SAMPLED)
@@ -175,7 +178,7 @@ class Call:
         """The value of :data:`HEADER`."""
 
     def end(self, outcome: Outcome | None) -> None:
-        """It was answered, or failed. None: nothing was sent, and there is nothing to tell."""
+        """End the span with the request's outcome. If it is None, nothing was sent and the span is dropped."""
         if outcome is None:
             return
         if outcome.status is not None:
@@ -185,7 +188,7 @@ class Call:
 
 
 class _Identities:
-    """The SDK's generator of IDs, but for the first span of a trace that has one."""
+    """Wraps the SDK's ID generator to derive the IDs of root spans from delivery and replay IDs."""
 
     def __init__(self, others: Any) -> None:
         self._others = others
@@ -220,7 +223,7 @@ def _about(operation: str, delivery_id: bytes) -> dict[str, Any]:
 
 
 def _say(span: Span, outcome: Outcome | None) -> None:
-    """How it ended."""
+    """Record an outcome in the span's attributes and status."""
     if outcome is None:
         return
     from opentelemetry.trace import StatusCode

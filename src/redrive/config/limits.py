@@ -1,4 +1,4 @@
-"""Limits and breaker rules as a configuration file says them.
+"""Parsing of limits and circuit breaker settings from configuration tables.
 
 ::
 
@@ -44,7 +44,7 @@ _OTHERS: Final = ("enabled", "share", "volume")
 
 
 def parse_limits(table: Mapping[str, Any]) -> dict[Gate, Limit]:
-    """The table ``limits``. Raises :class:`InvalidInput` that names the place."""
+    """Parse the ``limits`` table. Raises :class:`InvalidInput` with the location of an error."""
     found: dict[Gate, Limit] = {}
     for kind, named in table.items():
         if kind not in _KINDS:
@@ -68,7 +68,7 @@ def parse_limits(table: Mapping[str, Any]) -> dict[Gate, Limit]:
 
 
 def configured(limits: Mapping[Gate, Limit] | Mapping[str, Any]) -> dict[Gate, Limit]:
-    """Limits by gate, or the table of a file. Raises :class:`InvalidInput`."""
+    """Validate limits given as ``{Gate: Limit}`` or as a configuration table. Raises :class:`InvalidInput`."""
     if not isinstance(limits, Mapping):
         raise InvalidInput(
             f"limits must be a table, not {type(limits).__name__}",
@@ -107,7 +107,7 @@ def build(
     max_waiting: Any = None,
     when_full: Any = None,
 ) -> Limit:
-    """A limit from what a file or a command says. Raises :class:`InvalidInput`."""
+    """Build a limit from configuration or command-line values. Raises :class:`InvalidInput`."""
     for name, value in (
         ("burst", burst),
         ("concurrency", concurrency),
@@ -130,7 +130,7 @@ def build(
 
 
 def parse_breaker(table: Mapping[str, Any]) -> BreakerRules:
-    """The table ``breaker``. Raises :class:`InvalidInput`."""
+    """Parse the ``breaker`` table. Raises :class:`InvalidInput`."""
     values: dict[str, Any] = {}
     known = [*_OTHERS, *_BREAKER]
     for name, raw in table.items():
@@ -154,7 +154,7 @@ def parse_breaker(table: Mapping[str, Any]) -> BreakerRules:
 
 
 def told(value: Any) -> str:
-    """One of the tables for people, on one line."""
+    """Format a table setting as one line for display."""
     if isinstance(value, BreakerRules):
         if not value.enabled:
             return "off"
@@ -170,7 +170,7 @@ def told(value: Any) -> str:
 
 
 def one(limit: Limit) -> str:
-    """A limit for people: ``10/s, burst 1, at most 5 at once``."""
+    """Format a limit for display, such as ``10/s, burst 1, at most 5 at once``."""
     said = []
     if limit.rate is not None:
         said.append(f"{limit.rate}, burst {limit.burst or limit.rate.default_burst}")

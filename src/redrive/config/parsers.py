@@ -1,4 +1,4 @@
-"""What each setting may be: readers from text or from a file's value. See :mod:`redrive.config.settings`."""
+"""Parsers that validate each setting from a string or TOML value. See :mod:`redrive.config.settings`."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from redrive.worker.settings import WorkerSettings
 MIB: Final = 1024 * 1024
 MAX_PROCESSES: Final = 256
 AS_SLOTS: Final = "slots"
-"""The value of ``threads`` that means as many as slots."""
+"""The value of ``threads`` that means one thread per slot."""
 OFF: Final = "off"
-"""The value of ``console`` that means none."""
+"""The value of ``console`` that disables the console."""
 _UNITS: Final = {"": 1, "B": 1, "KIB": 1024, "MIB": MIB, "KB": 1000, "MB": 1_000_000}
 _WORDS: Final = {
     **dict.fromkeys(("1", "true", "yes", "on"), True),
@@ -29,7 +29,7 @@ _WORDS: Final = {
 
 
 class Expected(Exception):
-    """Says what a value must be; never what it is, which may be a secret in the wrong place."""
+    """An invalid setting. Describes the expected value but never the actual one, which may be a misplaced secret."""
 
 
 def _text(raw: Any) -> str:
@@ -39,7 +39,7 @@ def _text(raw: Any) -> str:
 
 
 def _ledger(raw: Any, text: bool) -> str:
-    if not _text(raw).startswith(("http://", "https://")):  # the API of one
+    if not _text(raw).startswith(("http://", "https://")):  # HTTP URLs refer to a remote redrive API
         check_url(raw)
     return str(raw)
 

@@ -1,18 +1,19 @@
-"""Settings: what they are, where each one came from, and an error for every one that is not known.
+"""Loading and validation of settings, with the origin of each value.
 
-The first layer that says something wins:
+In order of precedence:
 
-1. a flag of the command line
-2. an environment variable, ``REDRIVE_`` and the setting's name in capitals (empty counts as not set)
-3. ``redrive.toml`` in the working directory, or the file named by ``--config`` or ``REDRIVE_CONFIG``
-4. ``[tool.redrive]`` of ``pyproject.toml`` in the working directory
+1. a command-line option
+2. an environment variable: ``REDRIVE_`` plus the upper-case setting name (empty means unset)
+3. ``redrive.toml`` in the working directory, or the file given by ``--config`` or ``REDRIVE_CONFIG``
+4. ``[tool.redrive]`` in the working directory's ``pyproject.toml``
 5. the default
 
-Within a file, the table ``[profile.NAME]`` (``[tool.redrive.profile.NAME]`` in ``pyproject.toml``) lies over the
-rest when ``--profile NAME`` or ``REDRIVE_PROFILE`` chooses it. A setting that a layer does not mention is unset
-there, which is not the same as a default. No setting is shown with a secret: secrets are references on destinations, a
-``REDRIVE_`` variable with ``SECRET`` in its name is theirs, and a password in the ledger's URL is left out. Every other
-unknown one is an error, but for those that Kubernetes sets for a Service whose name begins with ``redrive``.
+``--profile NAME`` or ``REDRIVE_PROFILE`` selects the table ``[profile.NAME]`` (``[tool.redrive.profile.NAME]`` in
+``pyproject.toml``), which overrides the rest of its file. A setting omitted from one source falls through to the next.
+
+Unknown settings are errors. The exceptions are ``REDRIVE_`` variables with ``SECRET`` in the name, which destinations
+can reference, and those that Kubernetes sets for a Service whose name starts with ``redrive``. Secrets and the password
+in the ledger URL are never displayed.
 """
 
 from __future__ import annotations
@@ -51,8 +52,7 @@ _ABOUT_CONFIG: Final = frozenset({"REDRIVE_CONFIG", "REDRIVE_PROFILE", "REDRIVE_
 _OF_KUBERNETES: Final = re.compile(
     r"_(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT(?:_\d+_(?:TCP|UDP|SCTP)(?:_(?:PROTO|PORT|ADDR))?)?)$"
 )
-"""How the variables end that Kubernetes sets in every pod for each Service: those of one named ``redrive-...`` begin as
-ours do."""
+"""Suffixes of the variables that Kubernetes sets per Service. For ``redrive-...`` they also start with ``REDRIVE_``."""
 _TABLES: Final = frozenset({"retention", "limits", "breaker", "schedules", "recovery", "cleanup"})
 _OTHER_NAMES: Final = {
     "allow_private": "allowed_private",
@@ -78,28 +78,47 @@ _OTHER_NAMES: Final = {
 
 
 def default_actor() -> str:
-    """``user@host`` of this process, for the audit trail."""
+    """Return this process's ``user@host``, for the audit log."""
     try:
         return check_label(f"{getpass.getuser()}@{socket.gethostname()}", "actor")
-    except (InvalidInput, ImportError, KeyError, OSError):  # no such account, or a name that cannot be shown
+    except (InvalidInput, ImportError, KeyError, OSError):  # no such account, or an unprintable name
         return f"uid-{os.getuid()}@localhost"
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """Every setting, checked. Lengths of time are seconds, sizes bytes.
+    """Validated configuration.
 
-    ``app`` is ``module:attribute`` of a :class:`~redrive.app.Redrive`, and ``app_version`` what its version is called.
-    ``threads`` that are None, written ``slots``,
-    are as many as there are slots. ``solo_children`` that are None are 8, or as many as there are slots if those are
-    fewer. ``allowed_private`` (CIDRs), ``allowed_ports`` and ``allow_http`` are what the address guard allows beside
-    public HTTPS. ``retention``, a table in a file and ``delivered=90d, no_op=7d`` elsewhere, says how long what has
-    ended is kept. ``limits``, ``breaker``, ``schedules``, ``recovery`` and ``cleanup`` are tables in a file: what gates
-    permit, when breakers open, which jobs run when, how dead work may be brought back, and which of your rows go.
-    ``check_schemas`` refuses at once, when it is published, what its event type's schema does not allow. ``tenant`` and
-    ``actor`` are what commands use where none is given. ``console`` is where ``redrive up`` serves the console;
-    None, written ``off``: nowhere. ``log_format``, ``text`` or ``json``, is how workers log. ``origins`` says where
-    each value came from.
+    Attributes:
+        ledger: URL of the SQLite or PostgreSQL database, or of a redrive API server.
+        environment: Environment name, which must match the one stored in the ledger.
+        app: Import path of the :class:`~redrive.app.Redrive` application, as ``module:attribute``.
+        app_version: Version label of the application.
+        slots: Concurrent attempts per worker process. If unset, 100, or 16 when a handler is synchronous.
+        lease: Seconds until a lease expires unless its worker extends it.
+        reap: Seconds between checks for expired leases and deliveries.
+        poll: Maximum seconds between checks for due deliveries.
+        drain: Seconds to wait for running attempts on shutdown.
+        threads: Threads for synchronous handlers. None (written ``slots``) means one per slot.
+        solo_children: Maximum number of isolated processes. None means 8, or ``slots`` if that is lower.
+        processes: Number of worker processes.
+        max_payload: Maximum payload size, in bytes.
+        allowed_private: Private networks (CIDRs) that SSRF protection allows.
+        allowed_ports: Ports that webhook URLs may use.
+        allow_http: Allow plain HTTP for destinations that opt in.
+        retention: How long to keep finished deliveries: a table, or text such as ``delivered=90d, no_op=7d``.
+        retry_share: Share of worker capacity for retries when they compete with first attempts, from 0 to 1.
+        limits: Table of rate, concurrency and queue depth limits.
+        breaker: Table of circuit breaker settings.
+        schedules: Table of recurring jobs.
+        recovery: Table of replay limits and approval rules.
+        cleanup: Table of cleanup policies for your own database tables.
+        tenant: Default tenant for commands.
+        actor: Default name that commands record in the audit log.
+        check_schemas: Reject events that fail their JSON Schema when they are published.
+        console: Host and port on which ``redrive up`` serves the console. None (written ``off``) disables it.
+        log_format: Format of worker logs: ``text`` or ``json``.
+        origins: The source of each explicitly set value.
     """
 
     ledger: str = field(default="sqlite:///redrive.db", repr=False)  # a URL may hold a password
@@ -133,15 +152,15 @@ class Settings:
     origins: Mapping[str, str] = field(default_factory=dict, compare=False)
 
     def origin(self, name: str) -> str:
-        """Where a setting's value came from: a flag, a variable, a file and its table, or ``default``."""
+        """Return the source of a setting's value: an option, a variable, a file and table, or ``default``."""
         return self.origins.get(name, DEFAULT)
 
     def is_set(self, name: str) -> bool:
-        """Whether any layer mentions the setting."""
+        """Return whether the setting was set explicitly."""
         return name in self.origins
 
     def items(self) -> Iterator[tuple[str, Any, str]]:
-        """(name, value, origin) of each setting, in the order of the documentation; values as a file would say them."""
+        """Yield (name, display value, origin) for each setting, in documentation order."""
         for name in NAMES:
             value = getattr(self, name)
             if name == "schedules" and value is not None:
@@ -155,19 +174,19 @@ class Settings:
             yield name, AS_SLOTS if name == "threads" and value is None else value, self.origin(name)
 
     def with_value(self, name: str, value: Any, origin: str) -> Settings:
-        """A copy in which one setting has another value."""
+        """Return a copy with one setting changed."""
         changed: dict[str, Any] = {name: value}
         return replace(self, **changed, origins=MappingProxyType({**self.origins, name: origin}))
 
     def worker(self, base: WorkerSettings | None = None) -> WorkerSettings:
-        """How a worker behaves: ``base`` (an application's own), with every setting that a layer mentions over it."""
+        """Return the application's worker settings (``base``), overridden by explicitly set values."""
         return replace(
             base or WorkerSettings(),
             **{attribute: getattr(self, name) for name, attribute in _WORKER.items() if self.is_set(name)},
         )
 
     def with_worker(self, own: WorkerSettings, origin: str) -> Settings:
-        """A copy that has what an application says about its workers where no layer does."""
+        """Return a copy in which the application's worker settings fill in the values not set explicitly."""
         settings = self
         for name, attribute in _WORKER.items():
             value = getattr(own, attribute)
@@ -176,7 +195,7 @@ class Settings:
         return settings
 
     def addresses(self, base: AddressPolicy | None = None) -> AddressPolicy:
-        """What the address guard allows: as :meth:`worker`."""
+        """Return the application's SSRF policy (``base``), overridden by explicitly set values."""
         mine = AddressPolicy.build(self.allowed_private, self.allowed_ports, self.allow_http)
         if base is None:
             return mine
@@ -188,7 +207,7 @@ class Settings:
 
 
 NAMES: Final = tuple(f.name for f in fields(Settings) if f.name != "origins")
-"""Every setting there is."""
+"""The names of all settings."""
 
 _WORKER: Final = {
     "slots": "slots",
@@ -205,7 +224,7 @@ _WORKER: Final = {
 
 
 class _Layer(NamedTuple):
-    """What one place says. ``where`` gives a setting's origin; ``text`` that values are text to be read."""
+    """One source of settings. ``where`` describes a setting's origin; ``text`` means that values need parsing."""
 
     values: Mapping[str, Any]
     where: Callable[[str], str]
@@ -220,10 +239,10 @@ def load(
     config: str | None = None,
     profile: str | None = None,
 ) -> Settings:
-    """The settings of this process. ``flags`` that are None are unset.
+    """Load settings from all sources. Entries of ``flags`` that are None are ignored.
 
-    Raises :class:`ConfigError` for a setting that is unknown, renamed or malformed, for a file that cannot be
-    read and for a profile that no file has; the message names the place and never repeats the value.
+    Raises :class:`ConfigError` for an unknown, renamed or malformed setting, an unreadable file or a missing profile.
+    The message gives the location but never the value.
     """
     env = os.environ if environ is None else environ
     here = cwd or Path.cwd()
@@ -238,7 +257,7 @@ def load(
     origins: dict[str, str] = {}
     for layer in layers:
         for key, raw in layer.values.items():
-            # Checked in every layer: a mistake that another layer happens to hide is still one.
+            # Validate every layer, so that an override cannot hide a mistake.
             value = _read(key, raw, layer)
             if key not in values:
                 values[key] = value
@@ -247,12 +266,12 @@ def load(
 
 
 def flag_of(name: str) -> str:
-    """The command-line flag of a setting."""
+    """Return a setting's command-line option."""
     return "--" + name.replace("_", "-")
 
 
 def env_of(name: str) -> str:
-    """The environment variable of a setting."""
+    """Return a setting's environment variable name."""
     return _PREFIX + name.upper()
 
 
@@ -275,14 +294,14 @@ def _environment(env: Mapping[str, str]) -> _Layer:
 
 
 def _variable(env: Mapping[str, str], name: str) -> str:
-    """What a variable says, without the line end that a file of variables from Windows leaves in it."""
+    """Read a variable, stripping the trailing carriage return that a Windows env file leaves."""
     return env.get(name, "").rstrip()
 
 
 def _files(here: Path, chosen: str | None, profile: str | None) -> list[_Layer]:
     own = here / FILE if chosen is None else here / chosen
     sources: list[tuple[str, str, Mapping[str, Any]]] = []
-    if chosen is not None or os.path.lexists(own):  # a link to nothing is a mistake, and not no file
+    if chosen is not None or os.path.lexists(own):  # report a broken symlink instead of ignoring it
         sources.append((chosen or FILE, "", _toml(own, chosen or FILE)))
     project = here / "pyproject.toml"
     if project.exists():

@@ -1,9 +1,9 @@
-"""Pure rules: standard library only; no IO, no clock, no randomness (both are passed in).
+"""Pure business rules. Uses only the standard library and does no I/O; time and randomness are passed in.
 
-Read ``delivery``, ``outcome``, ``policy`` and ``decide`` first, in this order.
+Start with ``delivery``, ``outcome``, ``policy`` and ``decide``, in that order.
 
-If a worker is killed between the POST and the commit, nobody extends its lease. When the lease has run out, another
-worker's reaper records the attempt as ``WORKER_LOST``. Its kind is ``unknown``, because the receiver may have acted.
-``decide`` then follows the policy's ``on_unknown``: retry under the same delivery ID, ask first whether the receiver
-has acted, or make a dead letter for a person. When the budget is used up, it makes a dead letter in any case.
+For example, if a worker is killed between the POST and the commit, its lease expires and another worker's reaper
+records the attempt as ``WORKER_LOST``. The outcome is ``unknown``, because the receiver may have processed the request.
+``decide`` then applies the policy's ``on_unknown``: retry with the same delivery ID, call a confirm function first, or
+dead-letter the delivery for review. A delivery whose retry budget is exhausted is always dead-lettered.
 """

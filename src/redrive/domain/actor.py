@@ -1,4 +1,4 @@
-"""Who decides something: what goes on record beside each decision, and how far they may go."""
+"""Actors, roles and permission checks. The audit log records the actor of every change."""
 
 from __future__ import annotations
 
@@ -12,25 +12,25 @@ from redrive.errors import Forbidden, InvalidInput
 
 
 class Role(enum.IntEnum):
-    """What somebody may do. Each may do what those before it may."""
+    """An access level. Each role includes the permissions of the roles before it."""
 
     VIEWER = 0
-    """Look."""
+    """Read-only access."""
     OPERATOR = 1
-    """Pause, hold, cancel, plan, and release within an operator's bounds."""
+    """Can pause, hold and cancel deliveries, and plan and release replays within the operator limits."""
     APPROVER = 2
-    """Approve what somebody else has planned."""
+    """Can approve replays planned by other users."""
     ADMIN = 3
-    """Everything. Whoever can open the ledger itself is one."""
+    """Full access. Anyone with direct database access is an admin."""
 
     @property
     def label(self) -> str:
-        """The word, as every face shows it."""
+        """The lower-case display name."""
         return self.name.lower()
 
     @classmethod
     def read(cls, word: str) -> Role:
-        """The role of that name. Raises :class:`~redrive.errors.InvalidInput`."""
+        """Return the role with this name, or raise :class:`~redrive.errors.InvalidInput`."""
         known = {role.label: role for role in cls}
         if word not in known:
             raise InvalidInput(f"a role is one of: {', '.join(known)}", param="role")
@@ -38,17 +38,24 @@ class Role(enum.IntEnum):
 
     @property
     def person(self) -> str:
-        """As sentences have it: ``an operator``."""
+        """The name with its article, such as ``an operator``."""
         return f"{'an' if self.label[0] in 'aeiou' else 'a'} {self.label}"
 
 
 class Actor(str):
-    """A name that goes on record, with a role, and where its decisions come from.
+    """A user name with permissions, accepted by every ``actor`` argument.
 
-    It is taken wherever a plain name is; a plain name has every right, and no role or source on record. ``source`` is
-    ``cli``, ``api``, ``console`` or ``library``. ``tenants`` are those whose work it may touch; None: all.
-    ``event_types`` are filters, as destinations have them (``order.**``): of the events that they want it may touch the
-    work, and no other; None: all work. Raises :class:`~redrive.errors.InvalidInput`.
+    A plain string has full access, and is audited without a role or source.
+
+    Attributes:
+        role: Access level.
+        source: Interface used: ``cli``, ``api``, ``console`` or ``library``.
+        tenants: Tenants that the actor may access. None means all.
+        event_types: Filters such as ``order.**``. If set, the actor may access only matching events and their
+            deliveries.
+
+    Raises:
+        InvalidInput: The name, the source or a filter is invalid.
     """
 
     __slots__ = ("event_types", "role", "source", "tenants")
@@ -75,43 +82,48 @@ class Actor(str):
         return made
 
     def may_touch(self, tenant: str) -> bool:
-        """Whether a tenant's work is this actor's to change."""
+        """Return whether the actor has access to the tenant."""
         return self.tenants is None or tenant in self.tenants
 
     def may_publish(self, event_type: str | None) -> bool:
-        """Whether work of an event type is this actor's; None: of no event."""
+        """Return whether the actor has access to the event type. Pass None for jobs, which have no event."""
         return self.event_types is None or any(filter_matches(text, event_type) for text in self.event_types)
 
     @property
     def sees_all(self) -> bool:
-        """Whether all work is this actor's."""
+        """Whether the actor has no tenant or event type restrictions."""
         return self.tenants is None and self.event_types is None
 
 
 def role_of(actor: str) -> Role:
-    """What an actor may do. A plain name stands for whoever runs the program, which has the ledger itself."""
+    """Return the actor's role. A plain string is an admin, since its caller has direct database access."""
     return actor.role if isinstance(actor, Actor) else Role.ADMIN
 
 
 def tenants_of(actor: str) -> frozenset[str] | None:
-    """Whose work an actor may see and touch; None: everybody's."""
+    """Return the tenants that the actor may access, or None for all."""
     return actor.tenants if isinstance(actor, Actor) else None
 
 
 def sees_all(actor: str) -> bool:
-    """Whether an actor may see all work, whosever it is."""
+    """Return whether the actor has no tenant or event type restrictions."""
     return actor.sees_all if isinstance(actor, Actor) else True
 
 
 def sees(actor: str, tenant: str, event_type: str | None) -> bool:
-    """Whether an actor may see and touch a tenant's work of an event type; None: of no event."""
+    """Return whether the actor has access to both the tenant and the event type (None for jobs)."""
     return not isinstance(actor, Actor) or (actor.may_touch(tenant) and actor.may_publish(event_type))
 
 
 def permit(actor: str, least: Role, doing: str, *tenants: str | None, event_type: str | None = None) -> None:
-    """Raises :class:`~redrive.errors.Forbidden` unless an actor's role allows ``doing``, as in ``pause work``, and all
-    ``tenants`` whose work it is are the actor's. None among them stands for everybody. Where tenants are named,
-    ``event_type`` must be the actor's too; None: it is about work of every type, or of none.
+    """Raise :class:`~redrive.errors.Forbidden` unless the actor may perform an action.
+
+    Args:
+        actor: The user to check.
+        least: Minimum role required.
+        doing: The action as a phrase for the error message, such as ``pause work``.
+        *tenants: Tenants affected. None means all tenants.
+        event_type: Event type affected, checked only if ``tenants`` are given. None means all types, or jobs.
     """
     role = role_of(actor)
     if role < least:
@@ -126,6 +138,6 @@ def permit(actor: str, least: Role, doing: str, *tenants: str | None, event_type
 
 
 def permit_work(actor: str, handler: str) -> None:
-    """Raises :class:`~redrive.errors.Forbidden` for new work of a handler that an actor may not begin: a sweep's."""
+    """Raise :class:`~redrive.errors.Forbidden` if the handler runs sweeps and the actor is not a full admin."""
     if handler in SWEEPS:
         permit(actor, Role.ADMIN, "run sweeps", None)

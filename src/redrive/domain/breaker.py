@@ -1,4 +1,4 @@
-"""A destination's breaker: when it opens, and when it closes again. Pure."""
+"""State transitions of the per-destination circuit breaker."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import InvalidInput
 
 HEARD_US: Final = 2 * SECOND
-"""Workers report every 0.5 to 1.5 s: by then each of them has said what it saw since something failed."""
+"""Minimum delay from the first failure to opening. Workers report every 0.5 to 1.5 s, so all have reported by then."""
 _SAY_NOTHING: Final = frozenset(
     {
-        Category.HTTP_429,  # it asks to be called later, and the gate is blocked for that
+        Category.HTTP_429,  # handled by throttling the destination
         Category.OWN_FAULT,
         Category.RETRY_REQUESTED,
         Category.CONFIRM_FAILED,
@@ -22,7 +22,7 @@ _SAY_NOTHING: Final = frozenset(
         Category.SHUTDOWN,
         Category.THROTTLED,
         Category.AGE,
-        # Refused here: the destination was never asked.
+        # Local failures: the destination was never contacted.
         Category.FORBIDDEN_ADDRESS,
         Category.PAYLOAD_INVALID,
         Category.POLICY,
@@ -34,18 +34,27 @@ _SAY_NOTHING: Final = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class BreakerRules:
-    """When breakers open and close. Times are microseconds.
+    """Circuit breaker settings. Each destination has one breaker, shared by all workers.
 
-    A breaker opens when at least ``volume`` attempts at a destination ended within the window, at all workers together,
-    and at least ``share`` of them failed. The window is ``window_us``, or three times as long as the longest attempt
-    took if that is more. Every worker gets the time to report first.
+    A breaker opens when at least ``volume`` attempts finish within the window and at least ``share`` of them fail, once
+    every worker has had time to report. After the open period, one delivery is sent as a probe. All durations are in
+    microseconds.
 
-    It stays open for ``open_us``, twice as long each time in a row, ``open_most_us`` at most. Then one delivery tries
-    the destination. If one fails ``disable_us`` after the breaker first opened, and it has not closed since, the
-    destination is disabled; None: never.
+    Attributes:
+        enabled: Whether circuit breakers are used.
+        share: Failure ratio that opens the breaker, above 0 and up to 1.
+        volume: Minimum number of attempts in the window.
+        window_us: Measurement window, extended to three times the longest attempt if that is longer. Defaults to 30
+            seconds.
+        open_us: Initial open period, doubled after each failed probe. Defaults to 30 seconds.
+        open_most_us: Maximum open period. Defaults to 10 minutes.
+        disable_us: Disable the destination if a probe fails after the breaker has gone this long without closing. None
+            means never. Defaults to 5 days.
+        probe_us: Delay before the first probe of a destination disabled by its breaker or by 410 Gone. Later probes
+            wait as long as it has been disabled, up to a day. Defaults to 1 hour.
 
-    ``probe_us`` after a destination was disabled, by its breaker or as gone, one held delivery tries it; then after as
-    long again as it has been disabled, and once a day at least.
+    Raises:
+        InvalidInput: A setting is out of range.
     """
 
     enabled: bool = True
@@ -74,18 +83,16 @@ class BreakerRules:
             raise InvalidInput("a disabled destination is tried every second to every day", param="probe_every")
 
     def window_start(self, now: int, longest_us: int) -> int:
-        """When the window began in which attempts count together. It is longer where attempts take long, because
-        time-outs end in waves.
-        """
+        """Return the start of the measurement window. Slow attempts extend it, because timeouts arrive in waves."""
         return now - max(self.window_us, 3 * longest_us)
 
     def open_for(self, opens: int) -> int:
-        """How long it stays open, the ``opens``-th time in a row (from 1)."""
+        """Return the open period in microseconds for the given consecutive opening, counting from 1."""
         return min(self.open_us << min(opens - 1, 20), self.open_most_us)
 
 
 class Window(NamedTuple):
-    """How attempts at a destination went since its first failure in the window, at ``since``."""
+    """A destination's attempt counts since the first failure in the window, which occurred at ``since``."""
 
     succeeded: int
     failed: int
@@ -97,7 +104,7 @@ class Window(NamedTuple):
 
 
 class BreakerState(NamedTuple):
-    """Where a breaker stands, as the gate's row says."""
+    """The stored state of a circuit breaker."""
 
     breaker: Breaker = Breaker.CLOSED
     since: int = 0
@@ -105,16 +112,14 @@ class BreakerState(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """Of the attempts that ended since the last report: when the last-started success and failure had started. None:
-    there was none.
-    """
+    """The latest start times of the successful and failed attempts in a worker report. None if there were none."""
 
     succeeded_started_at: int | None = None
     failed_started_at: int | None = None
 
 
 class Move(NamedTuple):
-    """A transition to make, and why."""
+    """A circuit breaker state transition and its reason."""
 
     breaker: Breaker
     until: int
@@ -124,22 +129,22 @@ class Move(NamedTuple):
 
 
 def speaks(outcome: Outcome) -> bool | None:
-    """What an outcome says of its destination's health: True, it works; False, it does not; None, nothing."""
+    """Return True if the outcome indicates a healthy destination, False if unhealthy, or None if neither."""
     if outcome.category in _SAY_NOTHING:
         return None
     if outcome.category in (Category.TLS, Category.CREDENTIAL_REFUSED):
-        return False  # of everything that is sent there, also where it is permanent for this delivery
+        return False  # affects every delivery to the destination, even if permanent for this one
     if outcome.kind in (OutcomeKind.DELIVERED, OutcomeKind.NO_OP, OutcomeKind.PERMANENT):
-        return True  # a refusal is an answer
+        return True  # a rejection still shows that the destination is up
     if outcome.kind in (OutcomeKind.RETRYABLE, OutcomeKind.UNKNOWN):
         return False
     return None
 
 
 def judge_breaker(rules: BreakerRules, now: int, standing: BreakerState, window: Window, seen: Seen) -> Move | None:
-    """What follows for a breaker from what has been seen; None: it stays as it is.
+    """Return the circuit breaker's next transition, or None if its state does not change.
 
-    While it is half-open only attempts that started since then count: what was under way before says nothing new.
+    A half-open breaker ignores attempts that started before it became half-open.
     """
     if not rules.enabled:
         if standing.breaker is Breaker.CLOSED:

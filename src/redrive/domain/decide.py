@@ -1,8 +1,8 @@
-"""The retry rule: what follows for a delivery from how an attempt ended.
+"""The retry rule: computes a delivery's next state from the outcome of an attempt.
 
-The ledger calls :func:`decide` inside the transaction that records the outcome, with the delivery's row as it is then
-and with its own time, so that neither a worker's clock nor what it read earlier plays a part. Plain successes are
-closed in bulk by the same rule (``ledger/sqlite/close.py``, ``ledger/postgres/close.py``).
+The ledger calls :func:`decide` in the transaction that records the outcome, using the current row and the ledger's
+clock, so a worker's clock or stale reads cannot affect the result. Plain successes are recorded in bulk under the same
+rule (``ledger/sqlite/close.py``, ``ledger/postgres/close.py``).
 """
 
 from __future__ import annotations
@@ -19,35 +19,34 @@ from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.units import SECOND
 
 OWN_FAULTS_PER_ATTEMPT: Final = 20
-"""Every 20th fault of our own in a row is charged as an attempt, so that a fault that stays uses up the budget
-(contract 2.9)."""
+"""Every 20th consecutive local fault counts as an attempt, so that a persistent fault exhausts the retry budget."""
 
 MIN_DEFERRAL: Final = SECOND
-"""The least wait after ``deferred`` and ``interrupted``, in microseconds (contract 2.9)."""
+"""Minimum delay after a ``deferred`` or ``interrupted`` outcome, in microseconds."""
 
 OWN_FAULT_DOUBLINGS: Final = 5
-"""While a fault of our own stays, the wait doubles this often, to 32 seconds: a backlog must not come back every
-second."""
+"""How many times the delay doubles during a local fault (to 32 s), so that a backlog is not retried every second."""
 
 
 class Entry(enum.Enum):
-    """Which kind of ledger entry records the decision."""
+    """The kind of ledger entry that records a decision."""
 
     ATTEMPT = "attempt"
     DEFERRAL = "deferral"
-    """Nothing had started: the charge is given back."""
+    """Execution never started, so no attempt is counted."""
     EVIDENCE = "evidence"
-    """A late report, kept beside the attempt row that the reaper wrote."""
+    """A late result, stored alongside the attempt that the reaper recorded."""
 
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """What one write will do to a delivery.
+    """The change to apply to a delivery.
 
-    ``attempt`` is how many attempts its generation has used up from then on. ``delay_us`` counts from now, and only for
-    WAITING; under the cause ``age_exhausted`` it is the wait that did not fit. ``cause`` is set exactly when the
-    decision ends a generation as DEAD, so never for EVIDENCE. ``ambiguous`` says that an effect may exist that nobody
-    has confirmed or ruled out.
+    Attributes:
+        attempt: Attempts used in the generation after this change.
+        delay_us: For WAITING, the delay from now. For ``age_exhausted``, the delay that would have passed the deadline.
+        cause: Set only when this decision dead-letters the delivery, so never for EVIDENCE.
+        ambiguous: Whether an attempt may have taken effect without being confirmed or ruled out.
     """
 
     disposition: Disposition
@@ -62,19 +61,21 @@ class Decision:
 
 
 def decide(delivery: Standing, outcome: Outcome, policy: Policy, now: int, u: float, min_delay_us: int = 0) -> Decision:
-    """What follows from ``outcome`` for a delivery that stands as ``delivery``.
+    """Return the delivery's next state after ``outcome``. Never raises.
 
-    ``now`` is microseconds UTC, ``u`` uniform in [0, 1). Never raises. Never schedules beyond either budget, before
-    ``now``, or after a permanent outcome. What never started is not charged, except for the 20th fault of our own in a
-    row. An attempt that was told to wait is recorded, and not counted. A success prevails over a cancellation that was
-    asked for meanwhile; nothing else does.
+    ``now`` is Unix time in microseconds, and ``u`` is a uniform random number in [0, 1).
+
+    - No retry is scheduled in the past, beyond the attempt or age limit, or after a permanent failure.
+    - An attempt that never started does not count, except for every 20th consecutive local fault.
+    - A throttled attempt is recorded but does not count.
+    - A pending cancellation overrides every outcome except success.
     """
     if delivery.disposition is not Disposition.LEASED:
         return _late(delivery, outcome)
     if outcome.kind in SUCCESS:
         disposition = AFTER_SUCCESS[outcome.kind]
         return Decision(disposition, Entry.ATTEMPT, outcome.category, delivery.attempt, flags=outcome.flags)
-    # Only our own fault is ever charged: a pause, or a version for a newer worker, may wait long.
+    # Only local faults ever count. A pause, or waiting for a newer worker, may legitimately take a long time.
     own_fault = outcome.kind is OutcomeKind.DEFERRED and outcome.category is Category.OWN_FAULT
     if outcome.kind in UNCHARGED and not (own_fault and delivery.own_faults + 1 >= OWN_FAULTS_PER_ATTEMPT):
         decision = _given_back(delivery, outcome, min_delay_us)
@@ -88,7 +89,7 @@ def decide(delivery: Standing, outcome: Outcome, policy: Policy, now: int, u: fl
 
 
 def _given_back(delivery: Standing, outcome: Outcome, min_delay_us: int) -> Decision:
-    """Nothing had started: the delivery waits a little, and the attempt has not been."""
+    """Reschedule a delivery whose attempt never started, without counting the attempt."""
     disabled = outcome.category is Category.DESTINATION_DISABLED
     doublings = 0
     if outcome.category is Category.OWN_FAULT:
@@ -105,8 +106,8 @@ def _given_back(delivery: Standing, outcome: Outcome, min_delay_us: int) -> Deci
 
 
 def _charged(delivery: Standing, outcome: Outcome, policy: Policy, u: float) -> Decision:
-    """A failed attempt: another one if the budget and the outcome allow it, else a dead letter."""
-    # A handler that raises Retry has made its attempt, and may count on the number of the next one.
+    """Schedule a retry if the outcome and retry budget allow it, otherwise dead-letter the delivery."""
+    # A handler that raises Retry has used its attempt, and may rely on the attempt number increasing.
     told_to_wait = Flag.TOLD_TO_WAIT in outcome.flags or (blocks(outcome) and not outcome.block_destination)
     flags = outcome.flags | (Flag.TOLD_TO_WAIT if told_to_wait else Flag.NONE)
     used = delivery.attempt - 1 if told_to_wait else delivery.attempt
@@ -150,8 +151,8 @@ def _charged(delivery: Standing, outcome: Outcome, policy: Policy, u: float) -> 
 
 
 def _late(delivery: Standing, outcome: Outcome) -> Decision:
-    """A report about an attempt that the ledger has already ended, under the latest fence."""
-    # A success is accepted while the delivery waits: anything else would buy a second effect.
+    """Handle a result that has the latest fencing token but arrives after the ledger ended its attempt."""
+    # Accept a late success while the delivery is waiting, since retrying would duplicate the effect.
     accepted = delivery.disposition is Disposition.WAITING and outcome.kind in SUCCESS
     return Decision(
         AFTER_SUCCESS[outcome.kind] if accepted else delivery.disposition,

@@ -1,4 +1,4 @@
-"""Where a delivery stands, and the records that cross between ledger and worker."""
+"""Delivery states, and the records exchanged between the ledger and workers."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from redrive.domain.outcome import SUCCESS, Outcome
 from redrive.domain.policy import Policy
 
 REPEATS_LISTED: Final = 8
-"""Duplicate and conflicting enqueues of one delivery that are listed singly; further ones are counted."""
+"""Duplicate and conflicting enqueues recorded individually per delivery. Further ones are only counted."""
 
 
 class Disposition(enum.IntEnum):
-    """Where a delivery stands. Stored by number: numbers are never reused."""
+    """The state of a delivery. The numbers are stored and must never be reused."""
 
     WAITING = 0
     LEASED = 1
@@ -26,21 +26,21 @@ class Disposition(enum.IntEnum):
 
     @property
     def label(self) -> str:
-        """The word, as every face shows it."""
+        """The lower-case display name."""
         return self.name.lower()
 
     @property
     def terminal(self) -> bool:
-        """Whether only a redrive (from dead) or nothing at all leaves it."""
+        """Whether the state is final. The only way out is replaying a dead letter."""
         return self >= Disposition.DELIVERED
 
 
 AFTER_SUCCESS: Final[Mapping[str, Disposition]] = {kind: Disposition[kind.name] for kind in SUCCESS}
-"""How a delivery ends with an attempt that succeeded, by the kind of outcome."""
+"""The final state for each kind of successful outcome."""
 
 
 class Lane(enum.IntEnum):
-    """Why the delivery is waiting. Stored by number."""
+    """Whether a delivery is waiting for its first attempt, a retry or a replay. Stored by number."""
 
     FRESH = 0
     RETRY = 1
@@ -53,29 +53,29 @@ class Hold(enum.IntEnum):
     NONE = 0
     DESTINATION_DISABLED = 1
     OPERATOR = 2
-    """Somebody holds this one delivery; it ends when somebody releases it."""
+    """An operator is holding this delivery until it is explicitly released."""
 
 
 class Stage(enum.IntEnum):
-    """Where a waiting delivery stands on its way to a claim. Stored by number; a hint, never a permission."""
+    """Scheduling hint for a waiting delivery. It never makes a delivery eligible by itself. Stored by number."""
 
     IN_LINE = 0
     ASLEEP = 1
-    """Out of every claim's way until it is due."""
+    """Excluded from claim scans until it is due."""
     SOLO = 2
-    """Its worker was lost: it is attempted alone, in a process of its own."""
+    """Must run in an isolated process, because its previous worker was lost."""
 
 
 class Cause(enum.StrEnum):
-    """Why a generation ended in a dead letter."""
+    """The reason a delivery was dead-lettered."""
 
     ATTEMPTS_EXHAUSTED = "attempts_exhausted"
     AGE_EXHAUSTED = "age_exhausted"
     PERMANENT = "permanent"
     WORKER_LOST = "worker_lost"
-    """The worker of the last attempt that the budget allowed was lost."""
+    """The worker was lost during the last allowed attempt."""
     AMBIGUOUS = "ambiguous"
-    """The effect may have happened, and the policy wants a person (or a confirm function) to say."""
+    """The delivery may have taken effect, and the policy requires a person or confirm function to check."""
 
 
 class Lease(NamedTuple):
@@ -107,7 +107,7 @@ class Lease(NamedTuple):
 
 
 class Standing(NamedTuple):
-    """What :func:`redrive.domain.decide.decide` needs to know of a delivery's state row."""
+    """The fields of a delivery's state that :func:`redrive.domain.decide.decide` uses."""
 
     disposition: Disposition
     attempt: int
@@ -119,7 +119,7 @@ class Standing(NamedTuple):
 
 
 class NewDelivery(NamedTuple):
-    """One delivery to accept. ``delay_us`` is relative to the ledger's clock at acceptance."""
+    """A delivery to insert. ``delay_us`` is relative to the ledger's clock at insertion."""
 
     delivery_id: bytes
     handler: str
@@ -136,11 +136,11 @@ class NewDelivery(NamedTuple):
     available_at: int | None = None
     hold: Hold = Hold.NONE
     key_text: str = ""
-    """The key as given, for people; identity is ``delivery_id``."""
+    """The idempotency key for display. Deduplication uses ``delivery_id``."""
 
 
 class NewEvent(NamedTuple):
-    """One event to accept, with the payload bytes that every delivery of it will send."""
+    """An event to insert, with the payload that all of its deliveries send."""
 
     event_id: bytes
     event_key: str
@@ -153,40 +153,40 @@ class NewEvent(NamedTuple):
     envelope_version: int = 1
     occurred_at: int | None = None
     destination: str | None = None
-    """The only destination that it goes to; None: all that subscribe."""
+    """Restricts the event to one destination. None means all subscribers."""
 
 
 class Decided(enum.StrEnum):
-    """What an enqueue or publish decided about one item."""
+    """The result of enqueuing or publishing one item."""
 
     CREATED = "created"
     DUPLICATE = "duplicate"
     CONFLICT = "conflict"
     REFUSED = "refused"
-    """Too much waits already: nothing of the call was accepted."""
+    """A queue depth limit was reached, so the whole call was rejected."""
 
 
 class Refusal(NamedTuple):
-    """Which ceiling was in a call's way."""
+    """Details of the queue depth limit that rejected a call."""
 
     gate: Gate
     ceiling: int
     waiting: int
-    """How much waits there. Counted up to one more than the ceiling."""
+    """Number of waiting deliveries in the limit's scope, counted up to the limit plus one."""
     needed: int
-    """How much the call would have added there."""
+    """Number of deliveries that the call would have added to the scope."""
     room_us: int | None
-    """When to try again, in microseconds from now; None: the call alone is more than may wait."""
+    """Microseconds to wait before retrying. None if the call by itself exceeds the limit."""
     called: str = ""
-    """What people call the handler, destination or tenant."""
+    """Display name of the handler, destination or tenant."""
     opens_at: int | None = None
-    """Nothing starts there before this time: it is paused or blocked."""
+    """The time until which the scope is paused or blocked."""
     measured: bool = False
-    """Whether ``room_us`` is when room is expected, by what workers did lately. Otherwise nobody knows that."""
+    """Whether ``room_us`` is estimated from recent throughput, rather than a fallback value."""
 
 
 class Enqueued(NamedTuple):
-    """What became of one enqueue: the delivery, and whether this call created it."""
+    """The ledger's result for one enqueued delivery."""
 
     seq: int
     delivery_id: bytes
@@ -195,7 +195,7 @@ class Enqueued(NamedTuple):
 
 
 class Published(NamedTuple):
-    """What became of one publish: the event, whether this call created it, and its frozen fan-out."""
+    """The ledger's result for one event, with the deliveries created when it was first published."""
 
     event_id: bytes
     decided: Decided
@@ -204,10 +204,10 @@ class Published(NamedTuple):
 
 
 class Closing(NamedTuple):
-    """One attempt's end, on its way to the ledger.
+    """The result of an attempt, to be recorded in the ledger.
 
-    ``u`` in [0, 1) spreads the retry; ``duration_us`` is by the worker's monotonic clock. The policy is not here: the
-    ledger applies the one that the delivery's generation was granted under.
+    ``u`` in [0, 1) provides the retry jitter. ``duration_us`` is measured with the worker's monotonic clock. The ledger
+    applies the retry policy stored with the delivery's generation.
     """
 
     seq: int
@@ -220,14 +220,14 @@ class Closing(NamedTuple):
     u: float
     duration_us: int
     min_delay_us: int = 0
-    """The least wait of a deferral, in microseconds."""
+    """Minimum delay of a deferral, in microseconds."""
     delivery_id: bytes = b""
-    """For the log alone."""
+    """Used only for logging."""
 
     @classmethod
     def of(cls, lease: Lease, outcome: Outcome, u: float, duration_us: int) -> Closing:
-        """The end of the attempt that ``lease`` was for."""
-        return cls(  # by position: this runs for each attempt
+        """Build the result of the attempt made under ``lease``."""
+        return cls(  # positional arguments are faster on this hot path
             lease.seq,
             lease.fence,
             lease.generation,
@@ -243,22 +243,22 @@ class Closing(NamedTuple):
 
 
 class Closed(enum.StrEnum):
-    """What the ledger did with one closing."""
+    """How the ledger handled an attempt's result."""
 
     APPLIED = "applied"
     ALREADY = "already"
-    """The same outcome under the same fence was recorded before: an ambiguous commit, retried."""
+    """Already recorded under the same fencing token, as happens when an ambiguous commit is retried."""
     LATE_ACCEPTED = "late_accepted"
     EVIDENCE = "evidence"
-    """Kept as evidence; it changed nothing."""
+    """Stored in the history without changing the delivery's state."""
     MISSING = "missing"
-    """The delivery is no longer on the ledger."""
+    """The delivery no longer exists."""
     LATER = "later"
-    """Not recorded: somebody else's transaction holds the delivery. Say it again."""
+    """Not recorded, because another transaction has locked the delivery. Submit it again."""
 
 
 class DeadLetterState(enum.StrEnum):
-    """The only thing about a dead letter that changes."""
+    """The resolution state of a dead letter, which is otherwise immutable."""
 
     OPEN = "open"
     REDRIVEN = "redriven"

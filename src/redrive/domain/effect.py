@@ -1,7 +1,4 @@
-"""Whether the effect of a delivery may exist already: the one rule for whoever is to do its work again.
-
-It is read from what the attempts showed and from reports that came too late to count. Pure.
-"""
+"""Determines from a delivery's attempts and late results whether it may already have taken effect."""
 
 from __future__ import annotations
 
@@ -16,30 +13,31 @@ GATEWAY_STATUSES: Final = frozenset({502, 504, 520, 522, 524, 527, 598, 599})
 Cloudflare's 521, 523, 525, 526 and 530 mean that the request was not forwarded.
 """
 UNSURE_STATUSES: Final = frozenset({301, 302, 303, 500, 503}) | GATEWAY_STATUSES
-"""HTTP statuses that may come after a receiver has acted: 500 where it raised behind the effect, 503 from a router that
-would not wait for it (Heroku's H12, Envoy), 301 to 303 where it leads on to a page, as after a form (RFC 9110, 15.4).
-307 and 308 ask for the same request elsewhere. Gateway statuses are included because older releases stored some of
-them as ordinary retryable failures.
+"""HTTP statuses that can occur after the receiver has processed the request.
+
+- 500: the receiver may have crashed afterwards.
+- 503: a router may have timed out waiting for it (Heroku's H12, Envoy).
+- 301 to 303: a redirect to a result page, as after a form (RFC 9110, 15.4). 307 and 308 are excluded because they ask
+  for the request to be repeated.
+- Gateway statuses: older versions stored some of them as ordinary retryable failures.
 """
 TELLING: Final = Flag.LATE | Flag.RECEIVER_DUPLICATE
-"""Flags of a failed attempt that leave its effect open: it was recorded too late to prove anything, or the receiver had
-seen the delivery before, as it said.
-"""
+"""Flags that make a failed attempt ambiguous: it was recorded late, or the receiver reported a duplicate."""
 
 
 class Verdict(enum.StrEnum):
-    """What is known of an effect. Exported by value."""
+    """Whether a delivery has taken effect. The values are public."""
 
     NONE = "none"
-    """No attempt can have taken effect: the work may be done again."""
+    """No attempt can have taken effect, so a replay is safe."""
     IN_DOUBT = "in_doubt"
-    """An attempt may have taken effect, and nobody has confirmed it or ruled it out."""
+    """An attempt may have taken effect, and this has not been confirmed or ruled out."""
     APPLIED = "applied"
-    """It is there: doing the work again does it twice."""
+    """The delivery took effect, so a replay would duplicate it."""
 
 
 class Tried(NamedTuple):
-    """What one attempt showed."""
+    """The recorded result of one attempt."""
 
     generation: int
     number: int
@@ -50,26 +48,26 @@ class Tried(NamedTuple):
 
 
 class Effect(NamedTuple):
-    """A verdict, and the attempts that leave it open: (generation, number), in their order."""
+    """Whether a delivery took effect, with its ambiguous attempts as ordered (generation, number) pairs."""
 
     verdict: Verdict
     open: tuple[tuple[int, int], ...] = ()
 
 
 def may_have_acted(outcome: str, category: str) -> bool:
-    """Whether an attempt that ended so, and did not succeed, may have taken effect all the same.
+    """Return whether a failed attempt may still have taken effect.
 
-    An exception that nobody classified says nothing of what its handler did before: it may have charged the card.
-    Retries use this rule; redrives use the stricter :func:`leaves_open`, which also doubts a 500.
+    This includes unhandled exceptions: the handler may have charged a card before raising. Retries use this rule.
+    Replays use the stricter :func:`leaves_open`, which also treats a 500 as ambiguous.
     """
     unclassified = outcome == OutcomeKind.RETRYABLE and category == Category.HANDLER_ERROR
     return unclassified or outcome == OutcomeKind.UNKNOWN
 
 
 def leaves_open(attempt: Tried) -> bool:
-    """Whether an attempt that did not succeed leaves open whether it took effect.
+    """Return whether a failed attempt is ambiguous for the purpose of a replay.
 
-    ``redrive.ledger.queries.filters.in_doubt`` is the same in SQL.
+    Keep in sync with the SQL version, ``redrive.ledger.queries.filters.in_doubt``.
     """
     return (
         may_have_acted(attempt.outcome, attempt.category)
@@ -79,10 +77,10 @@ def leaves_open(attempt: Tried) -> bool:
 
 
 def judge(attempts: Iterable[Tried], *, reported: bool = False) -> Effect:
-    """What is known of a delivery's effect after ``attempts``, in their order.
+    """Determine whether a delivery took effect, given its attempts in chronological order.
 
-    ``reported``: a success was reported too late to count. A confirm function that finds no effect rules out all that
-    was tried before; the attempt that follows it is judged for itself.
+    ``reported`` means that a success arrived too late to change the state. A confirm function that finds no effect
+    rules out all earlier attempts, but not the one that follows it.
     """
     doubtful: list[tuple[int, int]] = []
     for attempt in attempts:

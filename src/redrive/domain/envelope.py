@@ -1,9 +1,8 @@
 """Versioned payloads and their decoders.
 
-Every stored payload carries an envelope version, and that version is part of the delivery's route: a worker
-claims only what it can decode, so work written by a newer release waits, uncharged, for a newer worker. If
-none comes before the age budget ends, the dead letter says ``undecodable``. A payload whose version *is*
-known and whose bytes cannot be read is corrupt, and goes to quarantine at once.
+Every stored payload has an envelope version, and workers claim only the versions that they can decode. A delivery in a
+newer format waits for a newer worker without using attempts, and is dead-lettered as ``undecodable`` if it reaches its
+maximum age first. A payload that cannot be decoded despite a known version is corrupt and is dead-lettered immediately.
 """
 
 from __future__ import annotations
@@ -16,18 +15,18 @@ from typing import Any, Final
 from redrive.errors import ConfigError
 
 Decoder = Callable[[bytes], Any]
-"""From stored bytes to the value that a handler receives. Raises on bytes it cannot read."""
+"""Converts stored bytes to the value passed to a handler, and raises if they are invalid."""
 
 CURRENT: Final = 1
-"""The version that this release writes: UTF-8 JSON for jobs, the body's own bytes for webhooks."""
+"""The default envelope version: UTF-8 JSON for jobs, the raw body for webhooks."""
 
 
 class Undecodable(Exception):
-    """The bytes are not what their version promises. The message never holds any of them."""
+    """A stored payload cannot be decoded. The message never includes payload data."""
 
 
 def payload_hash(content_type: str, body: bytes) -> bytes:
-    """SHA-256 over content type and bytes: what makes a second enqueue the same or a conflict."""
+    """Return the SHA-256 of the content type and body, used to tell a duplicate enqueue from a conflict."""
     return hashlib.sha256(content_type.encode() + b"\x00" + body).digest()
 
 
@@ -40,10 +39,10 @@ _PLAIN: Final = ("{", "[")
 
 
 def decode_json(body: bytes) -> Any:
-    """Version 1 of a job's payload: JSON in UTF-8, so no UTF-16, no byte order mark, no NaN or Infinity."""
+    """Decode a version 1 job payload as strict UTF-8 JSON, with no byte order mark, NaN or Infinity."""
     text = body.decode("utf-8")
     if text.startswith(_PLAIN):
-        # As ``decode`` does it, without looking for space around it first: this runs for each job.
+        # Hot path: skip the whitespace scans that ``decode`` does.
         value, end = _JSON.raw_decode(text)
         if end == len(text):
             return value
@@ -51,15 +50,14 @@ def decode_json(body: bytes) -> Any:
 
 
 def decode_opaque(body: bytes) -> bytes:
-    """Version 1 of a webhook's payload: the bytes, untouched."""
+    """Return a version 1 webhook payload unchanged."""
     return body
 
 
 class Decoders:
-    """The envelope versions that one handler can read.
+    """A handler's payload decoders, keyed by envelope version. Defaults to ``{1: decode_json}``.
 
-    ``{1: decode_json}`` unless told otherwise; a rolling deploy of a new format adds ``{2: ...}`` everywhere
-    before anything writes version 2.
+    To roll out a new format, deploy ``{2: ...}`` to all workers before any producer writes version 2.
     """
 
     __slots__ = ("_by_version",)
@@ -72,13 +70,13 @@ class Decoders:
 
     @property
     def versions(self) -> frozenset[int]:
-        """What can be decoded."""
+        """The supported envelope versions."""
         return frozenset(self._by_version)
 
     def decode(self, version: int, content_type: str, body: bytes, expected_hash: bytes) -> Any:
-        """The value, after checking the bytes against the hash kept with the identity.
+        """Verify a payload against its stored hash and decode it.
 
-        Raises :class:`Undecodable` when they differ or the decoder cannot read them.
+        Raises :class:`Undecodable` if the version is unknown, the hash differs or the decoder fails.
         """
         decoder = self._by_version.get(version)
         if decoder is None:
@@ -88,7 +86,7 @@ class Decoders:
         try:
             return decoder(body)
         except MemoryError:
-            raise  # ours, not the payload's
+            raise  # a local problem, not a corrupt payload
         except Exception as exc:
-            # Not chained: a decoder's error quotes, or holds, the bytes that it could not read.
+            # Do not chain the decoder's error, which may contain payload data.
             raise Undecodable(f"the payload is not a valid version {version} envelope ({type(exc).__name__})") from None

@@ -1,4 +1,4 @@
-"""Which event types a subscription wants."""
+"""Wildcard matching of event types."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from redrive.errors import InvalidInput
 
 @dataclass(frozen=True, slots=True)
 class EventFilter:
-    """Which event types a subscription wants.
+    """A pattern that matches event types.
 
     ============== =======================================================================
     ``order.paid`` exactly this type
@@ -30,7 +30,7 @@ class EventFilter:
 
     @classmethod
     def parse(cls, text: object, param: str = "event_types") -> EventFilter:
-        """Raises :class:`InvalidInput` for anything that is not a filter."""
+        """Parse a filter, or raise :class:`InvalidInput` if it is malformed."""
         checked = check_label(text, param)
         if checked in ("*", "**"):
             return cls(checked, (), True)
@@ -51,7 +51,7 @@ class EventFilter:
         return cls(checked, tuple(fixed), is_open)
 
     def matches(self, event_type: str) -> bool:
-        """True if the subscription wants events of this type."""
+        """Return whether the event type matches this filter."""
         fixed = self._segments
         if not fixed:
             return True
@@ -61,7 +61,7 @@ class EventFilter:
         return all(want in ("*", have) for want, have in zip(fixed, segments, strict=False))
 
     def overlaps(self, other: EventFilter) -> bool:
-        """True if there may be an event type that both want."""
+        """Return whether some event type could match both filters."""
         mine, theirs = self._segments, other._segments
         if any("*" not in (one, two) and one != two for one, two in zip(mine, theirs, strict=False)):
             return False
@@ -74,11 +74,11 @@ class EventFilter:
 
 
 def matches_any(filters: Iterable[EventFilter], event_type: str) -> bool:
-    """True if any of the filters wants the event type."""
+    """Return whether the event type matches any of the filters."""
     return any(item.matches(event_type) for item in filters)
 
 
 @lru_cache(maxsize=16_384)
 def filter_matches(text: str, event_type: str | None) -> bool:
-    """True if the event filter ``text`` wants the event type; None is that of work that no event made."""
+    """Return whether the event type matches the filter ``text``. None, used for jobs, never matches."""
     return event_type is not None and EventFilter.parse(text).matches(event_type)

@@ -1,8 +1,8 @@
-"""How fair a fleet's service was, and how much of it there is: arithmetic over figures that others have read.
+"""Fairness and capacity calculations.
 
-Capacity: W slots, each busy for S seconds with an attempt, start W / S attempts a second; a rate R over them lets
-through R. So nothing can go faster than ``min(R, W / S)``, however the work is ordered. With A deliveries accepted a
-second, each taking E[k] attempts, the load offered is A E[k]; what waits drains in N E[k] / (min(R, W / S) - A E[k]).
+W worker slots with attempts of S seconds can start W / S attempts per second. Under a rate limit R, throughput is at
+most ``min(R, W / S)`` in any scheduling order. If A deliveries arrive per second and each needs E[k] attempts, the
+offered load is A E[k], and a backlog of N drains in N E[k] / (min(R, W / S) - A E[k]) seconds.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from redrive.domain.units import MINUTE
 
 
 def jain(shares: Iterable[float]) -> float | None:
-    """Jain's index of what each was given: 1 when all had the same, 1/n when one of n had everything.
+    """Return Jain's fairness index: 1 for equal shares, 1/n if one of n gets everything.
 
-    ``(sum x) ** 2 / (n * sum x ** 2)`` (Jain, Chiu and Hawe, 1984). None where there is nobody, or nothing was given.
+    ``(sum x) ** 2 / (n * sum x ** 2)`` (Jain, Chiu and Hawe, 1984). Returns None if the shares are empty or all zero.
     """
     given = [float(share) for share in shares]
     squares = math.fsum(share * share for share in given)
@@ -28,39 +28,42 @@ def jain(shares: Iterable[float]) -> float | None:
 
 
 def expected_attempts(attempts: int, ended: int) -> float:
-    """How many attempts a delivery takes on average, by those that have ended; 1 if none has."""
+    """Return the mean number of attempts per finished delivery, or 1 if none has finished."""
     return max(1.0, attempts / ended) if ended > 0 else 1.0
 
 
 def per_second(count: float, window_us: int) -> float:
-    """A count as a rate. A window counts as a minute at least, so that a burst is not taken for a load."""
+    """Convert a count to a rate. The window is at least a minute, so that a burst does not look like sustained load."""
     return count * 1e6 / max(window_us, MINUTE)
 
 
 class Bound(enum.StrEnum):
-    """What limits a capacity."""
+    """The bottleneck that limits throughput."""
 
     NO_WORKER = "no_worker"
     RATE = "rate"
     CONCURRENCY = "concurrency"
     SLOTS = "slots"
     UNKNOWN = "unknown"
-    """No rate applies, and nothing was attempted lately, so that nobody knows how long an attempt takes."""
+    """No rate limit applies, and there are no recent attempts from which to estimate duration."""
 
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """The most attempts a second that can start. ``per_second`` is None where that is not known."""
+    """Maximum attempts per second (None if unknown) and the bottleneck that determines it."""
 
     per_second: float | None
     bound: Bound
 
 
 def capacity(slots: int, attempt_us: float | None, rate: float | None, concurrency: int | None) -> Capacity:
-    """``min(R, W / S)``.
+    """Return the maximum throughput, ``min(R, W / S)``.
 
-    ``slots`` are those of live workers, ``attempt_us`` what one attempt takes on average (None: not known), ``rate``
-    the tightest rate over the work, per second, and ``concurrency`` the tightest number of attempts at once.
+    Args:
+        slots: Total slots of live workers.
+        attempt_us: Mean attempt duration in microseconds, if known.
+        rate: Strictest applicable rate limit, per second.
+        concurrency: Strictest applicable concurrency limit.
     """
     if slots <= 0:
         return Capacity(0.0, Bound.NO_WORKER)
@@ -75,7 +78,7 @@ def capacity(slots: int, attempt_us: float | None, rate: float | None, concurren
 
 
 def drain_us(waiting: int, attempts_each: float, per_second: float | None, offered: float) -> int | None:
-    """How long until what waits is done, microseconds, if the load stays what it is. None: never at this load."""
+    """Estimate the microseconds needed to drain the backlog at the current load, or None if it never drains."""
     if waiting <= 0:
         return 0
     spare = (per_second or 0.0) - offered
@@ -85,10 +88,10 @@ def drain_us(waiting: int, attempts_each: float, per_second: float | None, offer
 
 
 def overloaded(capacity: Capacity, offered: float, lately: float, waiting: int) -> bool:
-    """Whether the load is above the capacity, over the whole window and in its last minute, while work waits.
+    """Return whether there is a backlog and load exceeds capacity, both over the window and in its last minute.
 
-    ``offered`` and ``lately`` are attempts a second. A burst that is over is no overload, and neither is a fleet
-    without a worker, which has stopped. False if the capacity is unknown.
+    ``offered`` and ``lately`` are those two loads, in attempts per second. Returns False after a burst has ended, if no
+    worker is running, or if the capacity is unknown.
     """
     if capacity.bound in (Bound.NO_WORKER, Bound.UNKNOWN) or capacity.per_second is None or waiting <= 0:
         return False

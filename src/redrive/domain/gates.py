@@ -1,8 +1,8 @@
-"""What stands between due work and a claim: rates, concurrency, blocks, pauses, breakers (contract 2.9 and 6).
+"""Limits on claiming due deliveries: rates, concurrency, blocks, pauses and circuit breakers.
 
-A rate is a GCRA bucket (generic cell rate algorithm, ITU-T I.371): one number, the time at which the bucket will be
-full again. Within any window of ``t`` seconds no more than ``burst + rate * t`` attempts start, however many workers
-there are, since the ledger keeps the bucket and charges it with the lease.
+A *gate* is the scope of a limit. Rate limits use GCRA (the generic cell rate algorithm, ITU-T I.371), which stores only
+the time at which the bucket will be full again. At most ``burst + rate * t`` attempts start in any ``t`` seconds across
+all workers, because the ledger updates the bucket when it grants a lease.
 """
 
 from __future__ import annotations
@@ -20,42 +20,42 @@ from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 
 FOREVER: Final = 2**63 - 1
-"""The end of a pause or block that lasts until somebody ends it."""
+"""End time of an indefinite pause or block."""
 MAX_TOKENS: Final = 1_000_000
 MAX_CONCURRENCY: Final = 100_000
 MAX_WEIGHT: Final = 1000
 BURST_S: Final = 0.1
-"""A rate without a burst may start what falls due within this many seconds at once, and one attempt at least."""
+"""Default burst size, in seconds' worth of the rate. The burst is always at least one attempt."""
 MOST_JITTER_US: Final = 5_000_000
-"""Jitter on top of the wait that a destination asks for is at most a tenth of that wait, and at most this."""
+"""Maximum jitter added to a wait requested by a destination. Jitter is also limited to a tenth of the wait."""
 UNSAID_US: Final = 1_000_000
-"""How long nothing goes to a destination that answers 429 without a time to come back, until its pace is known."""
+"""How long to block a destination after a 429 without Retry-After, until it has an adaptive rate limit."""
 FASTEST_PACE: Final = 60_000
-"""Attempts in a minute above which there is no need to hold a destination's pace."""
+"""Attempts per minute above which an adaptive rate limit is removed."""
 FULL_WITHIN_US: Final = 366 * 86_400_000_000
-"""An empty bucket has to be full again within this time."""
+"""Maximum time that an empty bucket may take to refill."""
 CHUNK_S: Final = 0.05
-"""A worker that ran out of tokens waits until this many seconds' worth are there, so that it asks seldom."""
+"""Seconds' worth of tokens that a rate-limited worker waits for, to avoid frequent polling."""
 
 
 class GateKind(enum.IntEnum):
-    """What a gate protects. Stored by number."""
+    """The kind of scope that a limit applies to. Stored by number."""
 
     ALL = 0
     HANDLER = 1
     DESTINATION = 2
     TENANT = 3
     CREDENTIAL = 4
-    """Destinations that name the same credential scope: blocked together, as their recipient counts them together."""
+    """Destinations that share a credential scope. They are blocked together because they share a receiver's quota."""
 
     @property
     def label(self) -> str:
-        """The word, as every face shows it."""
+        """The lower-case display name."""
         return self.name.lower()
 
 
 class Breaker(enum.IntEnum):
-    """Where a destination's breaker stands. Stored by number."""
+    """The state of a destination's circuit breaker. Stored by number."""
 
     CLOSED = 0
     OPEN = 1
@@ -63,24 +63,24 @@ class Breaker(enum.IntEnum):
 
     @property
     def label(self) -> str:
-        """The word, as every face shows it."""
+        """The lower-case display name."""
         return self.name.lower()
 
 
 class WhenFull(enum.IntEnum):
-    """What becomes of an enqueue over a ceiling. Stored by number."""
+    """Whether an enqueue over the queue depth limit is rejected, or accepted and flagged. Stored by number."""
 
     REFUSE = 0
     FLAG = 1
 
     @property
     def label(self) -> str:
-        """The word, as every face shows it."""
+        """The lower-case display name."""
         return self.name.lower()
 
 
 class Gate(NamedTuple):
-    """Which gate: its kind, and the handler, destination ID, tenant or credential scope (empty for everything)."""
+    """The scope of a limit. ``name`` is a handler, destination ID, tenant or credential scope, or empty for all."""
 
     kind: GateKind
     name: str = ""
@@ -91,7 +91,7 @@ class Gate(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Rate:
-    """``tokens`` attempts in ``per_us`` microseconds."""
+    """A rate limit of ``tokens`` attempts per ``per_us`` microseconds."""
 
     tokens: int
     per_us: int
@@ -104,7 +104,7 @@ class Rate:
 
     @property
     def interval_ns(self) -> int:
-        """Nanoseconds for one token, rounded up: never faster than was said."""
+        """Nanoseconds per token, rounded up so that the rate is never exceeded."""
         return -(-self.per_us * 1000 // self.tokens)
 
     @property
@@ -113,7 +113,7 @@ class Rate:
 
     @property
     def default_burst(self) -> int:
-        """What may start at once where no burst is given: a tenth of a second's worth, and one at least."""
+        """The default burst size: a tenth of a second's worth of attempts, and at least one."""
         return min(MAX_TOKENS, max(1, math.floor(self.per_second * BURST_S)))
 
     def __str__(self) -> str:
@@ -123,7 +123,7 @@ class Rate:
 
     @classmethod
     def parse(cls, text: str) -> Rate:
-        """``5/s``, ``100/min``, ``500/h``, ``10000/d`` or ``30/10s``. Raises :class:`InvalidInput`."""
+        """Parse ``5/s``, ``100/min``, ``500/h``, ``10000/d`` or ``30/10s``. Raises :class:`InvalidInput`."""
         found = _RATE.fullmatch(text.strip()) if isinstance(text, str) else None
         if found is None:
             raise InvalidInput("not a rate", param="rate", hint="as in 5/s, 100/min, 500/h or 30/10s")
@@ -137,11 +137,15 @@ _UNITS: Final = {"d": 86_400_000_000, "h": 3_600_000_000, "min": 60_000_000, "s"
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """What an operator or the configuration permits at one gate. None: not limited.
+    """The limits of one scope, such as a handler, destination or tenant.
 
-    ``burst`` attempts may start at once under ``rate``. ``concurrency`` bounds unexpired leases, fleet-wide and
-    exactly. ``weight`` is a tenant's share among tenants that wait, 1 where nothing is said. ``max_waiting`` is how
-    much may wait before an enqueue is refused or flagged, as ``when_full`` says.
+    Attributes:
+        rate: Maximum rate of attempts. None means unlimited.
+        burst: Attempts that may start at once under ``rate``. Defaults to a tenth of a second's worth, at least 1.
+        concurrency: Exact maximum of unexpired leases across all workers. None means unlimited.
+        weight: A tenant's relative share of throughput among tenants with due deliveries.
+        max_waiting: Queue depth limit. None means unlimited.
+        when_full: Whether an enqueue over ``max_waiting`` is rejected or flagged.
     """
 
     rate: Rate | None = None
@@ -170,17 +174,17 @@ class Limit:
 
     @property
     def empty(self) -> bool:
-        """Whether it says nothing at all."""
+        """Whether all fields have their default values."""
         return self == Limit()
 
     @property
     def digest(self) -> str:
-        """Equal for equal limits. Whoever changes limits says by it which ones the change was made for."""
+        """A hash of the limits, used to detect concurrent updates."""
         return hashlib.sha256(repr(self).encode()).hexdigest()[:32]
 
 
 def blocks(outcome: Outcome) -> bool:
-    """Whether an answer asks everybody to wait: 429, 503 that says until when, or a handler that says so."""
+    """Return whether the outcome blocks its destination: a 429, a 503 with Retry-After, or ``Retry(block=True)``."""
     if outcome.kind is not OutcomeKind.RETRYABLE:
         return False
     if outcome.category is Category.HTTP_429:
@@ -189,17 +193,18 @@ def blocks(outcome: Outcome) -> bool:
 
 
 def blocked_until(now: int, wait_us: int, u: float) -> int:
-    """When a gate opens that was asked to stay closed for ``wait_us``: jitter comes on top, so that no worker is early
-    and not all of them come at once. ``u`` is in [0, 1).
+    """Return the end time of a block that lasts at least ``wait_us``.
+
+    Jitter from ``u`` in [0, 1) is added, so that workers resume neither early nor all at once.
     """
     return now + wait_us + int(u * min(wait_us // 10, MOST_JITTER_US))
 
 
 def paced(before: Rate | None, succeeded: int, refused: int) -> Rate | None:
-    """The next pace for a destination that answers 429 without a time to come back. None: as fast as work comes.
+    """Return the next adaptive rate limit for a destination that sends 429 without Retry-After, or None to remove it.
 
-    ``succeeded`` and ``refused`` count its answers during about a second at the pace ``before``. The first pace is what
-    got through. Then it falls by 30% when something was refused, and grows by 25% otherwise.
+    ``succeeded`` and ``refused`` count responses over about a second at the rate ``before``. The initial limit is the
+    observed success rate. It then drops by 30% after any 429, and otherwise grows by 25%.
     """
     if before is None:
         return Rate(min(max(1, succeeded), FASTEST_PACE // 60), 1_000_000)
@@ -215,21 +220,21 @@ def paced(before: Rate | None, succeeded: int, refused: int) -> Rate | None:
 
 
 def tokens(tat_ns: int, interval_ns: int, burst: int, now_us: int) -> int:
-    """How many attempts may start now."""
+    """Return the number of attempts that may start now."""
     now_ns = now_us * 1000
     return max(0, (now_ns + burst * interval_ns - max(tat_ns, now_ns)) // interval_ns)
 
 
 def spent(tat_ns: int, interval_ns: int, now_us: int, used: int) -> int:
-    """The bucket after ``used`` attempts have started. Tokens are never given back."""
+    """Return the bucket's state after ``used`` attempts start. Tokens are never refunded."""
     return max(tat_ns, now_us * 1000) + used * interval_ns
 
 
 def refilled_at(tat_ns: int, interval_ns: int, burst: int, wanted: int) -> int:
-    """Ledger time, in microseconds, at which ``wanted`` tokens (the burst at most) are there."""
+    """Return the ledger time in microseconds at which ``wanted`` tokens, capped at the burst, are available."""
     return -(-(tat_ns - (burst - min(wanted, burst)) * interval_ns) // 1000)
 
 
 def chunk(interval_ns: int, burst: int) -> int:
-    """How many tokens a worker that found none waits for: :data:`CHUNK_S` of the rate, within the burst."""
+    """Return how many tokens a rate-limited worker waits for: :data:`CHUNK_S` seconds' worth, capped at the burst."""
     return max(1, min(burst, int(CHUNK_S * 1e9) // interval_ns))

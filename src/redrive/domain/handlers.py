@@ -1,4 +1,4 @@
-"""What a handler's name tells of it. Pure."""
+"""Names and properties of the built-in handlers."""
 
 from __future__ import annotations
 
@@ -7,22 +7,20 @@ from typing import Final
 WEBHOOK: Final = "webhook"
 """The handler that sends events."""
 SWEEP: Final = "sweep"
-"""The handler that begins cleanup sweeps, for schedules. Its payload names a policy."""
+"""The handler that starts scheduled cleanup sweeps. Its payload names a cleanup policy."""
 CLEANUP: Final = "cleanup"
-"""The handler that does a sweep's partitions."""
+"""The handler that processes a sweep's partitions."""
 SWEEPS: Final = frozenset({SWEEP, CLEANUP})
-"""Handlers that delete rows of all tenants, whichever tenant their job names."""
+"""Handlers that delete rows across all tenants, regardless of the job's tenant."""
 OWN_RETENTION: Final = "ledger"
-"""The policy that is the ledger's own retention."""
+"""Name of the built-in cleanup policy for ledger retention."""
 
 
 def runs_user_code(handler: str) -> bool:
-    """Whether a handler runs its user's code, which can kill the process, and reports only what it chooses to."""
+    """Return whether a handler runs application code, which can crash the process or have unreported side effects."""
     return handler != WEBHOOK
 
 
 def has_registered_destinations(handler: str) -> bool:
-    """Whether a handler's destinations are registered, with settings and a credential scope. Other handlers have those
-    that callers name.
-    """
+    """Return whether a handler's destinations are registered with settings, rather than free-form labels."""
     return handler == WEBHOOK

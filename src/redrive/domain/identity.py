@@ -1,8 +1,8 @@
-"""Derived identities (contract 2.1).
+"""Deterministic IDs for deliveries, events and attempts.
 
-An ID is the first 128 bits of SHA-256 over a versioned, typed, length-prefixed encoding of what the
-thing *is*. Two processes, two releases and two languages that describe the same work derive the same ID,
-so no path can mint a second delivery. ``tests/data/identity_vectors.json`` freezes the derivation.
+An ID is the first 128 bits of SHA-256 over a versioned, typed, length-prefixed encoding of the object's
+identifying fields. Every process, version and language derives the same ID for the same job,
+which makes enqueuing idempotent. ``tests/data/identity_vectors.json`` freezes the derivation.
 
 The encoding, version 1::
 
@@ -44,7 +44,7 @@ Key = KeyPart | Sequence[KeyPart]
 _PREAMBLE: Final = b"redrive\x01"
 _ALPHABET: Final = "0123456789abcdefghjkmnpqrstvwxyz"
 _PAIRS: Final = [a + b for a in _ALPHABET for b in _ALPHABET]
-"""Two characters at a time: IDs are printed on the hot path."""
+"""Lookup table that encodes two characters at a time, because IDs are formatted on the hot path."""
 _DECODE: Final = {
     **{c: i for i, c in enumerate(_ALPHABET)},
     **{c.upper(): i for i, c in enumerate(_ALPHABET)},
@@ -54,7 +54,7 @@ _DECODE: Final = {
 _NUMBER: Final = re.compile("0|-?[1-9][0-9]{0,37}")
 _UUID: Final = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 MAX_KEY_BYTES: Final = 4096
-"""The longest encoded key, in bytes. A longer one is a payload in disguise."""
+"""Maximum size of an encoded idempotency key, in bytes."""
 
 
 class Unique(enum.Enum):
@@ -67,9 +67,9 @@ class Unique(enum.Enum):
 
 
 UNIQUE: Final = Unique.UNIQUE
-"""Pass as a key or event ID to say: this work has no natural identity, mint a random one.
+"""Pass as ``key`` or ``event_id`` to skip deduplication and use a random ID.
 
-Enqueuing the same thing twice with ``UNIQUE`` is two deliveries; that is why it must be said.
+Enqueuing the same job twice with ``UNIQUE`` creates two deliveries, which is why it is not the default.
 """
 
 
@@ -78,7 +78,7 @@ def _item(tag: bytes, content: bytes) -> bytes:
 
 
 def encode_part(part: KeyPart) -> bytes:
-    """One item of the encoding. Raises :class:`InvalidInput` for any other type, and for lone surrogates."""
+    """Encode one key part. Raises :class:`InvalidInput` for unsupported types and lone surrogates."""
     if isinstance(part, str):
         try:
             return _item(b"s", part.encode("utf-8"))
@@ -106,7 +106,7 @@ def encode_part(part: KeyPart) -> bytes:
 
 
 def look_alikes(key: Key) -> list[Key]:
-    """Other keys that look the same where they are printed: the number 666 for the text "666", and the reverse."""
+    """Return keys that print the same but differ in type, such as the integer 666 and the string "666"."""
     parts: tuple[KeyPart, ...] = tuple(key) if isinstance(key, tuple | list) else (key,)  # type: ignore[assignment]
     choices = [(part, *_other_types(part)) for part in parts[:4]]
     found = [(*chosen, *parts[4:]) for chosen in itertools.product(*choices)][1:]
@@ -124,14 +124,14 @@ def _other_types(part: KeyPart) -> Iterator[KeyPart]:
 
 
 def derive(kind: str, *parts: KeyPart) -> bytes:
-    """The 16-byte ID of ``kind`` described by ``parts``."""
+    """Derive a 16-byte ID from ``kind`` and ``parts``."""
     body = b"".join(map(encode_part, parts))
     return hashlib.sha256(_PREAMBLE + encode_part(kind) + body).digest()[:16]
 
 
 @lru_cache(maxsize=4096)
 def _opening(kind: str, *parts: str) -> bytes:
-    """The encoding up to the last part: the same for all work of one handler and tenant."""
+    """Encode the leading parts of an ID, which all deliveries of one handler and tenant share."""
     return _PREAMBLE + encode_part(kind) + b"".join(map(encode_part, parts))
 
 
@@ -143,12 +143,12 @@ def _digest(opening: bytes, last: bytes) -> bytes:
 
 
 def encode_key(key: Key) -> bytes:
-    """A key as one encoded tuple: a single value is a key of one part.
+    """Encode a key as a tuple. A single value becomes a one-part tuple.
 
-    Raises :class:`InvalidInput` for a missing key (no part that says anything: all None or empty), one over
-    :data:`MAX_KEY_BYTES`, and whatever :func:`encode_part` refuses.
+    Raises :class:`InvalidInput` if all parts are None or empty, the key exceeds :data:`MAX_KEY_BYTES`, or
+    :func:`encode_part` rejects a part.
     """
-    if type(key) is str and key:  # the usual one
+    if type(key) is str and key:  # fast path
         encoded = _item(b"l", encode_part(key))
         if len(encoded) <= MAX_KEY_BYTES:
             return encoded
@@ -172,9 +172,9 @@ def encode_key(key: Key) -> bytes:
 
 
 def key_text(key: Key) -> str:
-    """A key for people: its parts, joined, 200 characters at most. Identity never depends on it.
+    """Format a key for display, in at most 200 characters. IDs never depend on this text.
 
-    U+0000 is shown as U+2400, its symbol: not every database keeps it in text.
+    U+0000 is replaced by its symbol, U+2400, because not every database can store it in text.
     """
     if isinstance(key, str):
         text = key
@@ -185,33 +185,33 @@ def key_text(key: Key) -> str:
 
 
 def delivery_id(handler: str, tenant: str, key: Key) -> bytes:
-    """The identity of one piece of work: (handler, tenant, key parts)."""
+    """Derive a job's delivery ID from its handler, tenant and idempotency key."""
     return _digest(_opening("delivery", handler, tenant), encode_key(key))
 
 
 def event_id(tenant: str, key: Key) -> bytes:
-    """The identity of one event of a tenant: (tenant, the producer's own event ID)."""
+    """Derive an event's ID from its tenant and the publisher's event ID."""
     return _digest(_opening("event", tenant), encode_key(key))
 
 
 def webhook_delivery_id(tenant: str, event: bytes, destination: str) -> bytes:
-    """The identity of one event's delivery to one destination, by the destination's immutable ID."""
+    """Derive a webhook's delivery ID from its tenant, event ID and destination ID."""
     parts = encode_part(event) + _encoded_text(destination)
     return _digest(_opening("delivery", WEBHOOK, tenant), _item(b"l", parts))
 
 
 def replay_id(delivery: bytes, generation: int) -> bytes:
-    """The identity of one generation (a replay) of a delivery."""
+    """Derive the ID of one replay (generation) of a delivery."""
     return derive("generation", delivery, generation)
 
 
 def attempt_id(delivery: bytes, fence: int) -> bytes:
-    """The identity of one lease of a delivery: unique per request, whatever the generation."""
+    """Derive an attempt's ID from its fencing token. It is unique per request, across generations."""
     return _digest(_opening("attempt"), _item(b"b", delivery) + encode_part(fence))
 
 
 def to_text(prefix: str, raw: bytes) -> str:
-    """``dlv_`` + 26 characters of Crockford base32 (lower case) for a 16-byte ID."""
+    """Format a 16-byte ID as the prefix, an underscore and 26 lower-case Crockford base32 characters."""
     n = int.from_bytes(raw, "big")
     pair = _PAIRS
     return (
@@ -222,7 +222,7 @@ def to_text(prefix: str, raw: bytes) -> str:
 
 
 def from_text(prefix: str, text: str) -> bytes:
-    """The 16 bytes behind ``text``. Accepts either case and Crockford's look-alikes (o, i, l)."""
+    """Parse a formatted ID into 16 bytes. Accepts either case and Crockford's aliases (o, i, l)."""
     head, _, tail = text.partition("_")
     if head.lower() != prefix or len(tail) != 26 or any(c not in _DECODE for c in tail):
         raise InvalidInput(f"not a {prefix}_ ID: expected {prefix}_ and 26 base32 characters", param="id")
@@ -235,15 +235,15 @@ def from_text(prefix: str, text: str) -> bytes:
 
 
 def route_of(handler: str, envelope_version: int) -> int:
-    """The 63-bit number of (handler, envelope version): what a worker can or cannot decode."""
+    """Return the 63-bit ID of a route: the handler and envelope version that a worker must support."""
     return int.from_bytes(derive("route", handler, envelope_version)[:8], "big") >> 1
 
 
 def flow_of(handler: str, envelope_version: int, destination: str, tenant: str) -> int:
-    """The 63-bit number of a flow (contract 6): the unit of fairness."""
+    """Return the 63-bit ID of a flow, the unit of fair scheduling."""
     return int.from_bytes(derive("flow", handler, envelope_version, destination, tenant)[:8], "big") >> 1
 
 
 def share_of(tenant: str) -> int:
-    """A tenant's 63-bit number, by which claims take turns; never 0, which is nobody's."""
+    """Return a tenant's 63-bit ID for round-robin scheduling. Never 0, which means no tenant."""
     return int.from_bytes(derive("share", tenant)[:8], "big") >> 1 or 1

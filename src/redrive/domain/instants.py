@@ -1,4 +1,4 @@
-"""Times as people and programs write them."""
+"""Parsing of absolute and relative times."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _EXAMPLE: Final = "for example 2026-08-21T02:00:00Z"
 
 
 def read_instant(text: str, param: str) -> datetime:
-    """An ISO 8601 time with its zone. One without is refused: it would mean another instant on another host."""
+    """Parse an ISO 8601 time. The time zone is required, so that the result does not depend on the host."""
     try:
         moment = datetime.fromisoformat(text)
     except ValueError:
@@ -23,7 +23,7 @@ def read_instant(text: str, param: str) -> datetime:
 
 
 def read_past(text: str | None, now: int, param: str) -> int | None:
-    """A time (as :func:`read_instant`), or how long ago (``2h``), in microseconds."""
+    """Parse an ISO 8601 time, or a duration before ``now`` such as ``2h``, into Unix microseconds."""
     if text is None:
         return None
     if ":" in text or text.count("-") >= 2:

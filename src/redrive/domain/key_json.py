@@ -1,4 +1,4 @@
-"""Keys as JSON writes them."""
+"""JSON representation of idempotency keys."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from redrive.errors import InvalidInput
 
 
 def read_key(value: object, param: str) -> KeyPart:
-    """A key, or a part of one; ``{"uuid": "..."}`` and ``{"hex": "..."}`` are the types that JSON has not.
+    """Convert a JSON value to a key. ``{"uuid": "..."}`` represents a UUID and ``{"hex": "..."}`` represents bytes.
 
-    Raises :class:`~redrive.errors.InvalidInput`.
+    Raises :class:`~redrive.errors.InvalidInput` for unsupported values.
     """
     if isinstance(value, list):
         return tuple(read_key(part, param) for part in value)
@@ -34,7 +34,7 @@ def read_key(value: object, param: str) -> KeyPart:
 
 
 def write_key(key: Key) -> Any:
-    """What :func:`read_key` makes that key of."""
+    """Convert a key to a JSON value. The inverse of :func:`read_key`."""
     if isinstance(key, bytes):
         return {"hex": key.hex()}
     if isinstance(key, UUID):

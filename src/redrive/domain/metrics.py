@@ -1,4 +1,4 @@
-"""What is counted for metrics, and the buckets that durations fall into."""
+"""Counter names and histogram buckets for metrics."""
 
 from __future__ import annotations
 
@@ -10,34 +10,34 @@ from redrive.domain.units import SECOND
 
 
 class Counted(enum.StrEnum):
-    """The counters that a ledger keeps of what workers did. Stored by value: values are never renamed."""
+    """Counters of worker activity. The values are stored in the ledger and must never be renamed."""
 
     ATTEMPTS = "attempts"
-    """By outcome and category."""
+    """Attempts by outcome and category."""
     DURATION = "duration"
-    """How long attempts took, by bucket."""
+    """Histogram of attempt durations."""
     COMPLETION = "completion"
-    """How long deliveries took from due to delivered, by bucket."""
+    """Histogram of the time from becoming due to being delivered."""
     RECEIVER_DUPLICATES = "receiver_duplicates"
     LEASES_EXPIRED = "leases_expired"
     DEATHS = "deaths"
-    """On SQLite. A server counts the rows of dead letters by itself."""
+    """Dead letters, on SQLite only. PostgreSQL counts dead-letter rows in the database."""
 
 
 REPEAT: Final = "repeat_"
-"""Repeated enqueues are counted among rejections, as this prefix and what was decided: ``repeat_duplicate``."""
+"""Prefix of the rejection counters for repeated enqueues, as in ``repeat_duplicate``."""
 SUM: Final = "sum"
-"""The name, beside the buckets of a duration, of its sum in microseconds."""
+"""Name of the counter that stores a histogram's sum, in microseconds."""
 INFINITE: Final = "+Inf"
 ATTEMPT_S: Final = (0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60)
 COMPLETION_S: Final = (1, 5, 15, 60, 300, 900, 3600, 14400, 86400, 604800)
 
 
 def microseconds(bounds_s: Sequence[float]) -> tuple[int, ...]:
-    """The upper bounds of buckets, to look durations up in."""
+    """Convert bucket upper bounds from seconds to microseconds."""
     return tuple(round(bound * SECOND) for bound in bounds_s)
 
 
 def bucket_names(bounds_s: Sequence[float]) -> tuple[str, ...]:
-    """What buckets are called, the last without a bound."""
+    """Return the bucket labels, ending with ``+Inf``."""
     return (*(f"{bound:g}" for bound in bounds_s), INFINITE)

@@ -1,7 +1,7 @@
-"""What one attempt showed, in closed words.
+"""Outcomes of delivery attempts.
 
-An :class:`Outcome` is the only thing an executed attempt hands back. Its ``category`` is a bounded
-reason: never a response body, never an exception's message.
+An attempt returns only an :class:`Outcome`. Its ``category`` comes from a fixed set and never contains a response body
+or an exception message.
 """
 
 from __future__ import annotations
@@ -12,98 +12,103 @@ from typing import Final
 
 
 class OutcomeKind(enum.StrEnum):
-    """What an attempt showed. The last two are the engine's alone. What an attempt costs: ``domain/decide.py``."""
+    """The result of an attempt.
+
+    Only redrive produces ``interrupted`` and ``deferred``. See ``domain/decide.py`` for which results use an attempt.
+    """
 
     DELIVERED = "delivered"
     NO_OP = "no_op"
     RETRYABLE = "retryable"
     PERMANENT = "permanent"
     UNKNOWN = "unknown"
-    """The effect may have happened."""
+    """The attempt may have taken effect."""
     INTERRUPTED = "interrupted"
-    """Shutdown before the attempt started."""
+    """The worker shut down before the attempt started."""
     DEFERRED = "deferred"
-    """Never started: limiter, pause, breaker, or a fault of our own."""
+    """The attempt did not start because of a limit, pause, circuit breaker or local fault."""
 
 
 class Category(enum.StrEnum):
-    """The bounded reason of an outcome. Stored and exported by value: values are never renamed."""
+    """The reason for an outcome. The values are stored and public, so they are never renamed."""
 
-    # Nothing went wrong.
+    # Success.
     OK = "ok"
     NOTHING_TO_DO = "nothing_to_do"
     RECEIVER_DUPLICATE = "receiver_duplicate"
     CONFIRMED = "confirmed"
-    # Certainly unsent.
+    # The request was not sent.
     DNS = "dns"
     CONNECT = "connect"
     TLS = "tls"
     PROXY = "proxy"
     TIMEOUT_UNSENT = "timeout_unsent"
     FORBIDDEN_ADDRESS = "forbidden_address"
-    # Sent, and no full response head came back.
+    # The request was sent, but complete response headers did not arrive.
     TIMEOUT_SENT = "timeout_sent"
     CONNECTION_LOST = "connection_lost"
     BAD_RESPONSE = "bad_response"
-    # A response came back.
+    # A response arrived.
     HTTP_GATEWAY = "http_gateway"
-    """502, 504 and the like: a gateway answered; behind it the effect may have happened."""
+    """A gateway error such as 502 or 504. The server behind it may have processed the request."""
     CREDENTIAL_REFUSED = "credential_refused"
-    """401, 403 or 407: whatever is sent with this credential is refused."""
+    """The receiver rejected the credentials with 401, 403 or 407, which affects every request that uses them."""
     HTTP_429 = "http_429"
     HTTP_5XX = "http_5xx"
     HTTP_4XX = "http_4xx"
     HTTP_3XX = "http_3xx"
     GONE = "gone"
-    # The work itself.
+    # Payload and handler failures.
     PAYLOAD_INVALID = "payload_invalid"
     POLICY = "policy"
     REJECTED = "rejected"
-    """The handler or its target refused the work for good."""
+    """The handler, or the service that it calls, rejected the job permanently."""
     HANDLER_ERROR = "handler_error"
     HANDLER_TIMEOUT = "handler_timeout"
     RETRY_REQUESTED = "retry_requested"
     CONFIRM_FAILED = "confirm_failed"
     UNDECODABLE = "undecodable"
     UNKNOWN_HANDLER = "unknown_handler"
-    # The engine.
+    # Reported by redrive itself.
     WORKER_LOST = "worker_lost"
     SHUTDOWN = "shutdown"
     DESTINATION_DISABLED = "destination_disabled"
     THROTTLED = "throttled"
-    """The destination asked everybody to wait, or an operator did, before this attempt had started."""
+    """The destination was rate limiting or paused before the attempt started."""
     OWN_FAULT = "own_fault"
-    """Ours, not the target's: no file descriptors, a secret that cannot be read, our own proxy down."""
+    """A local fault, such as exhausted file descriptors, an unreadable secret or an unreachable proxy."""
     AGE = "age"
-    """The age budget ran out before an attempt could say more."""
+    """The delivery reached its maximum age while waiting for an attempt."""
 
 
 class Flag(enum.IntFlag):
-    """Facts about an attempt beside its outcome."""
+    """Additional facts about an attempt."""
 
     NONE = 0
     LATE = 1
-    """Written after its lease had expired."""
+    """The outcome was recorded after the lease expired."""
     RECEIVER_DUPLICATE = 2
-    """The receiver said that it had seen this delivery before."""
+    """The receiver reported the delivery as a duplicate."""
     RESPONSE_TRUNCATED = 4
-    """The response body ended early or went over the cap; the head was whole, so the outcome stands."""
+    """The response body was incomplete or too large. The status still determines the outcome."""
     CONFIRMED = 8
-    """A confirm function found the effect in place; nothing was sent."""
+    """A confirm function found that an earlier attempt took effect, so nothing was sent."""
     CLOSED_IN_HANDLER = 16
     """Effect and outcome committed in one transaction (``ctx.close_in``)."""
     RULED_OUT = 32
     """A confirm function found that no earlier attempt took effect; then the attempt itself ran."""
     TOLD_TO_WAIT = 64
-    """The target, or an operator, asked to wait: the attempt is not counted, and the next one has the same number."""
+    """The attempt was throttled or paused. It does not count, and the next attempt reuses its number."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What one attempt showed.
+    """The result of one attempt.
 
-    ``retry_after_us`` is what the target asked for, in microseconds, unclamped. ``status`` is an HTTP
-    status where there was one. ``excerpt`` is a small redacted text, only where an operator turned it on.
+    Attributes:
+        status: HTTP status, if there was a response.
+        retry_after_us: Delay requested by the destination or handler, in microseconds, before any cap.
+        excerpt: Redacted start of the response body, if excerpts are enabled.
     """
 
     kind: OutcomeKind
@@ -113,9 +118,9 @@ class Outcome:
     flags: Flag = Flag.NONE
     excerpt: str | None = None
     disable_destination: bool = False
-    """410 Gone: the destination asked never to be called again; its deliveries are held."""
+    """Whether to disable the destination and hold its deliveries, after 410 Gone."""
     block_destination: bool = False
-    """``retry_after_us`` is meant for everything that goes to the destination."""
+    """Whether ``retry_after_us`` applies to all deliveries to the destination."""
     error: str | None = None
     """The class of the exception that ended the attempt, never its message."""
 
@@ -123,26 +128,26 @@ class Outcome:
 DELIVERED = Outcome(OutcomeKind.DELIVERED, Category.OK)
 NO_OP = Outcome(OutcomeKind.NO_OP, Category.NOTHING_TO_DO)
 WORKER_LOST = Outcome(OutcomeKind.UNKNOWN, Category.WORKER_LOST)
-"""The worker was lost during the attempt, perhaps after the request was sent. The reaper records this for it."""
+"""Recorded by the reaper when a worker is lost during an attempt, possibly after sending the request."""
 INTERRUPTED = Outcome(OutcomeKind.INTERRUPTED, Category.SHUTDOWN)
 CONFIRMED = Outcome(OutcomeKind.DELIVERED, Category.CONFIRMED, flags=Flag.CONFIRMED)
-"""A confirm function says that the effect is there."""
+"""A confirm function found that an earlier attempt took effect."""
 CONFIRM_FAILED = Outcome(OutcomeKind.RETRYABLE, Category.CONFIRM_FAILED)
-"""A confirm function cannot tell, raised, or ran over its time."""
+"""A confirm function returned None, raised or timed out."""
 OWN_FAULT = Outcome(OutcomeKind.DEFERRED, Category.OWN_FAULT)
 THROTTLED = Outcome(OutcomeKind.DEFERRED, Category.THROTTLED)
-"""Leased, and not started before its destination, or an operator, asked everybody to wait."""
+"""The destination was blocked or paused after the delivery was leased but before it started."""
 SUCCESS: Final = (OutcomeKind.DELIVERED, OutcomeKind.NO_OP)
 UNCHARGED: Final = (OutcomeKind.INTERRUPTED, OutcomeKind.DEFERRED)
-"""What may only be said of an attempt that never started."""
+"""Outcome kinds that are valid only for attempts that never started."""
 _FAILURES = (OutcomeKind.RETRYABLE, OutcomeKind.PERMANENT, OutcomeKind.UNKNOWN)
 
 
 def ruled_out(outcome: Outcome) -> Outcome:
-    """The outcome of an attempt whose confirm function had said that no earlier one took effect.
+    """Adjust an outcome to record that the confirm function found no earlier effect.
 
-    Having asked, it has started and is recorded, even if the work itself was kept from beginning. A fault of our own is
-    charged then, so that one that stays uses up the budget; a pause costs no attempt.
+    Calling the confirm function starts the attempt, so it is recorded even if the handler never ran. A local fault then
+    counts as an attempt, so that a persistent one exhausts the retry budget. A pause does not count.
     """
     if outcome.kind in UNCHARGED:
         flags = Flag.NONE if outcome.category is Category.OWN_FAULT else Flag.TOLD_TO_WAIT
@@ -151,11 +156,11 @@ def ruled_out(outcome: Outcome) -> Outcome:
 
 
 def confirmed(there: object) -> Outcome | None:
-    """What a confirm function's answer means; None: the effect is not there, and the work may run.
+    """Convert a confirm function's result to an outcome, or None if the handler should run.
 
-    Raises ``TypeError`` unless the answer is True (it is there), False (it is not) or None (nobody can tell): a status,
-    a text or a dict is true or false by accident, and would lose the work or do it twice. 1 and 0 are what SQLite has
-    for True and False, as in ``SELECT EXISTS (...)``.
+    Valid results are True (it took effect), False (it did not) and None (unknown), plus the 1 and 0 that SQLite returns
+    for ``SELECT EXISTS (...)``. Anything else raises ``TypeError``, because relying on the truthiness of a status,
+    string or dict could lose or duplicate a delivery.
     """
     if there is None:
         return CONFIRM_FAILED

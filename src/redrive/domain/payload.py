@@ -1,6 +1,6 @@
-"""JSON payloads: the one encoding of Python values, and what bytes have to be.
+"""Canonical encoding and strict validation of JSON payloads.
 
-A refused payload raises :class:`~redrive.errors.PayloadInvalid`, which names the place and never repeats the value.
+An invalid payload raises :class:`~redrive.errors.PayloadInvalid`, which gives the location but never the value.
 """
 
 from __future__ import annotations
@@ -24,12 +24,12 @@ _LONG_NUMBER = b"0" * 200
 _STEPS = dict(zip(b"[]{}", (1, -1, 1, -1), strict=True))
 _NO_BRACKETS = bytes(set(range(256)) - _STEPS.keys())
 _MAX_INT_BITS = 8192
-# Possessive, and closed by the end as well as by a quote: linear on any input.
+# Possessive quantifiers and an optional closing quote keep this linear on any input.
 _STRING_TOKEN = re.compile(r'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
 
 
 class _Refused(Exception):
-    """Carries the reason outwards while each level adds its part of the path."""
+    """A validation error that collects its JSON path as it propagates."""
 
     def __init__(self, reason: str) -> None:
         super().__init__(reason)
@@ -38,18 +38,17 @@ class _Refused(Exception):
 
 
 def canonical_json(value: object) -> bytes:
-    """The one encoding of a Python payload: UTF-8 JSON, keys sorted by code point, no white space.
+    """Encode a value as compact UTF-8 JSON with keys sorted by code point, so that equal values hash equally.
 
-    Equal values have equal bytes, so that their hashes can be compared. Accepted are dict with text keys,
-    list, tuple, str, int, float, bool and None. Raises :class:`PayloadInvalid`, with the path named, for
-    NaN and infinities, lone surrogates, other types, keys that are not text (``{1: x}`` and ``{"1": x}``
-    would become the same), and nesting deeper than :data:`MAX_DEPTH` (so cycles too). U+0000 is kept: it
-    is stored escaped, inside bytes.
+    Accepts dict, list, tuple, str, int, float, bool and None. U+0000 is preserved as an escape.
+
+    Raises :class:`PayloadInvalid`, with the path, for other types, NaN, infinities, lone surrogates, non-string keys
+    (``{1: x}`` would collide with ``{"1": x}``), cycles and nesting deeper than :data:`MAX_DEPTH`.
     """
     if _is_plain(value, MAX_DEPTH):
         try:
             return _ENCODER.encode(value).encode("utf-8")
-        except ValueError:  # not finite, or a lone surrogate: the walk says where
+        except ValueError:  # a non-finite number or lone surrogate; _walk locates it
             pass
     try:
         _walk(value, 0)
@@ -63,7 +62,7 @@ _SCALARS = frozenset((str, int, float, bool, type(None)))
 
 
 def _is_plain(value: object, depth: int) -> bool:
-    """Whether the value is of JSON's own types with text keys, down to ``depth``: the walk is only for the rest."""
+    """Return whether the value has only plain JSON types and string keys within ``depth``, and can skip ``_walk``."""
     kind = type(value)
     if kind in _SCALARS:
         return True
@@ -82,24 +81,23 @@ def _is_plain(value: object, depth: int) -> bool:
 def check_json_bytes(body: bytes) -> None:
     """Raise :class:`PayloadInvalid` unless ``body`` is one strict JSON document.
 
-    Strict: valid UTF-8 without a byte order mark, no NaN or infinity (a number beyond double range included),
-    no lone surrogate escapes, nesting up to :data:`MAX_DEPTH`. The bytes are never serialised again: what
-    was given is what is stored, signed and sent. Repeated keys are left to the receiver here;
-    :func:`parse_json_bytes` can refuse them.
+    It must be UTF-8 without a byte order mark, NaN, infinity, numbers beyond double range, lone surrogate escapes or
+    nesting deeper than :data:`MAX_DEPTH`. The bytes are stored, signed and sent unchanged. Duplicate keys are allowed;
+    :func:`parse_json_bytes` can reject them.
     """
     parse_json_bytes(body)
 
 
 def parse_json_bytes(body: bytes, *, unique_keys: bool = False) -> object:
-    """As :func:`check_json_bytes`, and return the value.
+    """Validate ``body`` like :func:`check_json_bytes` and return the parsed value.
 
-    With ``unique_keys`` a repeated key is refused too: two parsers may disagree on which one counts.
+    ``unique_keys`` also rejects duplicate keys, which different parsers resolve differently.
     """
-    # Errors are raised outside the handlers: the parsers' own errors carry the whole payload along.
+    # Raise outside except blocks, so that parser errors, which contain the whole payload, are not chained.
     text, reason = _decode(body)
     value: object = None
     if reason is None:
-        # The counts bound the depth from above, and cost far less than walking; most payloads stop here.
+        # The bracket count is a cheap upper bound on depth, and is enough for most payloads.
         if body.count(b"{") + body.count(b"[") > MAX_DEPTH and _depth(text) > MAX_DEPTH:
             raise PayloadInvalid(f"the payload is nested deeper than {MAX_DEPTH} levels", param="payload")
         value, reason = _parse(text, suspicious=_is_suspicious(body), unique_keys=unique_keys)
@@ -136,8 +134,9 @@ def _parse(text: str, *, suspicious: bool, unique_keys: bool) -> tuple[object, s
 
 
 def _is_suspicious(body: bytes) -> bool:
-    """True if the body may hold a surrogate escape, a constant that Python's parser adds to JSON, or a number
-    beyond a double. It errs towards True, which costs a walk over the value and refuses nothing by itself.
+    """Return whether the body may contain a surrogate escape, NaN, Infinity or a number beyond double range.
+
+    A false positive only costs a full walk of the value.
     """
     if (b"\\u" in body and (b"\\ud" in body or b"\\uD" in body)) or b"NaN" in body or b"Infinity" in body:
         return True
@@ -148,13 +147,13 @@ def _is_suspicious(body: bytes) -> bool:
 def _unique_object(pairs: list[tuple[str, object]]) -> dict[str, object]:
     found = dict(pairs)
     if len(found) != len(pairs):
-        _every_object(pairs)  # what is worse is said first
+        _every_object(pairs)  # report invalid values first
         raise _Refused("an object has a key twice")
     return found
 
 
 def _every_object(pairs: list[tuple[str, object]]) -> dict[str, object]:
-    """A dict of the pairs, after a look at values that a later one with the same key would hide."""
+    """Build a dict, also validating the values that duplicate keys would overwrite."""
     found = dict(pairs)
     if len(found) != len(pairs):
         for key, value in pairs:
@@ -162,7 +161,7 @@ def _every_object(pairs: list[tuple[str, object]]) -> dict[str, object]:
     return found
 
 
-# Made once: json.loads with options makes a decoder at every call.
+# Built once, because json.loads with options creates a decoder per call.
 _DECODERS = {
     hook: json.JSONDecoder(parse_constant=float, object_pairs_hook=hook)
     for hook in (None, _unique_object, _every_object)
@@ -170,7 +169,7 @@ _DECODERS = {
 
 
 def _depth(text: str) -> int:
-    # Where nothing is escaped, every other piece between quotes is a string.
+    # Without escapes, splitting on quotes alternates between structure and string content.
     outside = _STRING_TOKEN.sub("", text) if "\\" in text else "".join(text.split('"')[::2])
     brackets = outside.encode("utf-8").translate(None, _NO_BRACKETS)
     return max(accumulate(map(_STEPS.__getitem__, brackets)), default=0)

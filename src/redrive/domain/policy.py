@@ -1,6 +1,6 @@
-"""Retry policy: how many attempts, for how long, and how long a failed delivery waits.
+"""Retry policies: attempt limits, age limits and exponential backoff.
 
-The random number ``u`` in [0, 1) that spreads retries is passed in.
+Callers pass in the random number ``u`` in [0, 1) that is used for jitter.
 """
 
 from __future__ import annotations
@@ -26,48 +26,56 @@ _EXPONENT_LIMIT: Final = 1000
 
 
 class Jitter(enum.StrEnum):
-    """How the delay is spread. ``d`` is the capped exponential delay, ``u`` is uniform in [0, 1)."""
+    """How retry delays are randomized."""
 
     FULL = "full"
-    """``d * u``"""
+    """A uniformly random delay between zero and the full backoff."""
     EQUAL = "equal"
-    """``d * (0.5 + 0.5 u)``"""
+    """A uniformly random delay between half the backoff and the full backoff."""
     NONE = "none"
-    """``d``"""
+    """Exactly the backoff, with no randomness."""
 
 
 class OnUnknown(enum.StrEnum):
-    """What follows an attempt whose effect may have happened."""
+    """The action to take after an attempt that may or may not have taken effect, such as a timeout."""
 
     RETRY = "retry"
-    """Try again: the target deduplicates by the delivery ID."""
+    """Retry. Use this if the handler is idempotent or the receiver deduplicates by delivery ID."""
     HOLD = "hold"
-    """A dead letter with cause ``ambiguous``, for a person."""
+    """Dead-letter the delivery with the cause ``ambiguous``, for manual review."""
     CONFIRM = "confirm"
-    """Try again, too; but the handler asks a confirm function first whether the effect is there already."""
+    """Call a confirm function, and retry only if the earlier attempt did not take effect."""
 
 
 class _Microseconds(int):
-    """A number that a policy already has: nobody means it as seconds."""
+    """An integer known to be in microseconds, which suppresses the warning about units."""
 
 
 @dataclass(frozen=True, slots=True, init=False)
 class Policy:
-    """How often, how long and how patiently one delivery is attempted.
+    """A retry policy with exponential backoff. The defaults are those for jobs.
 
-    Give times as text or a timedelta: ``Policy(max_age="1d", base="10s")``. They are stored as microseconds. A plain
-    number means microseconds, too; a ``max_age`` that looks like seconds, such as 3600, draws a warning, since it kills
-    all work before its first attempt.
+    The delay after attempt n is ``min(base * factor ** (n - 1), cap)``, with jitter, kept between ``floor`` and
+    ``cap``.
 
-    ``max_attempts`` includes the first attempt, so 6 means at most five retries. Attempts that are answered with
-    429, or with 503 and Retry-After, are not counted; only ``max_age`` bounds them. ``max_age`` counts from when the
-    work was accepted or, if it was delayed, became due.
+    Give durations as strings or timedeltas: ``Policy(max_age="1d", base="10s")``. They are stored as microseconds, and
+    integers are read as microseconds. A ``max_age`` that looks like seconds, such as 3600, triggers a warning, because
+    deliveries would expire before their first attempt.
 
-    The delay before attempt n + 1 is ``min(base * factor ** (n - 1), cap)``, jittered, and within [``floor``, ``cap``].
-    A target that answers with Retry-After can make it longer, even than ``cap``, but not than ``retry_after_cap``. The
-    defaults are those of Python jobs, which outlive a night.
+    Args:
+        max_attempts: Maximum attempts including the first, from 1 to 1,000. Responses of 429, or 503 with Retry-After,
+            do not count and are limited only by ``max_age``.
+        max_age: Time limit, measured from enqueuing or, for a delayed job, from its due time. Defaults to 2 days.
+        base: Delay after the first attempt, before jitter. Defaults to 1 second.
+        factor: Multiplier for each further delay, from 1 to 1,000.
+        cap: Maximum backoff. Defaults to 3 hours.
+        floor: Minimum backoff. Defaults to 0.
+        jitter: ``equal``, ``full`` or ``none``. See :class:`Jitter`.
+        retry_after_cap: Longest Retry-After to honour, which may exceed ``cap``. Defaults to 1 day.
+        on_unknown: ``retry``, ``hold`` or ``confirm``. See :class:`OnUnknown`.
 
-    Raises :class:`~redrive.errors.ConfigError` for values that contradict each other.
+    Raises:
+        ConfigError: A value is invalid or conflicts with another.
     """
 
     max_attempts: int
@@ -92,7 +100,7 @@ class Policy:
         retry_after_cap: int | timedelta | str = DAY,
         on_unknown: OnUnknown | str = OnUnknown.RETRY,
     ) -> None:
-        put = object.__setattr__  # it is frozen
+        put = object.__setattr__  # the dataclass is frozen
         put(self, "max_attempts", max_attempts)
         put(self, "max_age", _time(max_age, "max_age"))
         put(self, "base", _time(base, "base"))
@@ -129,14 +137,14 @@ class Policy:
             raise ConfigError(f"policy factor must be a number, not {type(self.factor).__name__}", param="factor")
         if not 1.0 <= self.factor <= 1000.0:
             raise ConfigError("policy factor must be 1 to 1000", param="factor")
-        # 2 and 2.0 are equal, so they must print, and count as a version, alike.
+        # 2 and 2.0 must serialize identically, so that equal policies have the same version.
         object.__setattr__(self, "factor", float(self.factor))
 
     def ceiling(self, attempt: int) -> int:
-        """The delay after ``attempt`` (1, 2, ...) before jitter: exponential, capped, in microseconds.
+        """Return the capped backoff after ``attempt`` (1, 2, ...) in microseconds, before jitter.
 
-        The exponent is capped before any arithmetic (a float ``2.0 ** 1024`` overflows), and the power is
-        taken in integers, in thousandths of ``factor``, so that nothing is lost on the way.
+        The exponent is capped first, since ``2.0 ** 1024`` overflows. The power uses integer thousandths of ``factor``
+        to avoid rounding errors.
         """
         milli = round(self.factor * 1000)
         if milli == 1000 or not 0 < self.base < self.cap:
@@ -148,12 +156,14 @@ class Policy:
         return min(product, self.cap)
 
     def delay(self, attempt: int, u: float, retry_after: int | None = None) -> int:
-        """Microseconds to wait after ``attempt`` failed.
+        """Return the microseconds to wait after a failed attempt.
 
-        Without ``retry_after`` the result is inside [``floor``, ``cap``]. What the target asked for, clamped
-        to ``retry_after_cap``, only ever raises it: it is a floor, with full jitter of the backoff on top
-        (none for ``none``), so that many deliveries told to come back at one instant do not, and asking for
-        less than the backoff does not bring a retry forward.
+        Args:
+            attempt: Number of the failed attempt, starting at 1.
+            u: Random number in [0, 1), for jitter.
+            retry_after: Requested delay in microseconds, capped at ``retry_after_cap``. It can only lengthen the
+                backoff. Unless jitter is ``none``, a random fraction of the backoff is added to it, so that throttled
+                deliveries do not all retry at once.
         """
         ceiling = self.ceiling(attempt)
         u = min(max(u, 0.0), 1.0) if u == u else 0.0  # NaN
@@ -171,7 +181,7 @@ class Policy:
         return max(backoff, min(max(retry_after, 0), self.retry_after_cap) + spread)
 
     def spec(self) -> str:
-        """The policy as canonical JSON: what the ledger stores, and what :attr:`version` is taken over."""
+        """Return the policy as canonical JSON, which the ledger stores and :attr:`version` hashes."""
         return json.dumps(asdict(self), sort_keys=True, separators=(",", ":"))
 
     @property
@@ -181,9 +191,9 @@ class Policy:
 
     @staticmethod
     def from_spec(text: str) -> Policy:
-        """The policy behind :meth:`spec`. Unknown fields are an error: they would be silently ignored.
+        """Load a policy from the output of :meth:`spec`.
 
-        Raises :class:`~redrive.errors.ConfigError`, also for text that is no policy at all.
+        Raises :class:`~redrive.errors.ConfigError` for invalid text or unknown fields, rather than ignoring them.
         """
         try:
             given: dict[str, Any] = json.loads(text, parse_int=_Microseconds)
@@ -195,7 +205,7 @@ class Policy:
 
 
 def _time(value: object, name: str) -> int:
-    """A policy's time in microseconds, however it was given."""
+    """Convert a policy duration to microseconds."""
     if isinstance(value, timedelta | str):
         try:
             return _Microseconds(duration_us(value, name))
@@ -213,10 +223,10 @@ def _time(value: object, name: str) -> int:
 
 
 def _reads_as_seconds(number: int) -> bool:
-    """Whether a plain number is an age that people write for seconds, and hardly anybody for microseconds.
+    """Return whether an integer age was probably meant as seconds.
 
-    That is what would be less than a second, and whole minutes or days of seconds unless they are a rounder number of
-    microseconds.
+    That covers values under one second, and whole minutes in seconds. A multiple of 1,000 is plausible as microseconds,
+    so it must be a whole number of days.
     """
     if not 0 < number <= TEN_YEARS // SECOND:
         return False
@@ -235,4 +245,4 @@ WEBHOOKS: Final = Policy(
     jitter=Jitter.EQUAL,
     floor=SECOND,
 )
-"""Default for webhooks: 24 attempts, the last of them 2.8 to 5.6 days after the first. It outlives a weekend."""
+"""Default for webhooks: 24 attempts over 2.8 to 5.6 days, which covers a weekend outage."""

@@ -13,27 +13,25 @@ from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.worker_report import WorkerReport
 
 LIVE_US: Final = 120_000_000
-"""A worker counts as live while it was seen within this many microseconds; it is seen with every heartbeat."""
+"""A worker is considered live for this many microseconds after its last heartbeat."""
 
 
 class Withdrawn(Exception):
-    """The worker has taken the lease back before anything started; nothing may start now."""
+    """The worker returned the lease before execution started, so the attempt must not start."""
 
 
 class LeaseGuard(Protocol):
-    """What a handler asks about the lease it works under. Safe to use from any thread."""
+    """A handler's thread-safe interface to its lease."""
 
     @property
     def on_unknown(self) -> OnUnknown | None:
-        """The ``on_unknown`` rule of the policy that this delivery was granted, if an earlier attempt may have taken
-        effect; else None.
-        """
+        """The policy's ``on_unknown`` rule if an earlier attempt may have taken effect, otherwise None."""
         return None
 
     def start(self) -> None:
-        """Say that execution begins: from here on the attempt is charged whatever happens.
+        """Mark the start of execution. From this point the attempt counts against the retry budget.
 
-        Raises :class:`Withdrawn` when the worker, which is shutting down, has given the lease back uncharged.
+        Raises :class:`Withdrawn` if the worker is shutting down and has already returned the lease.
         """
         ...
 
@@ -42,16 +40,16 @@ class LeaseGuard(Protocol):
         ...
 
     def holds(self) -> bool:
-        """Whether the lease is certainly still held; ask before anything that cannot be taken back."""
+        """Return whether the lease is definitely still held. Check before any irreversible action."""
         ...
 
 
 class Handler(Protocol):
-    """What executes deliveries of one name."""
+    """Executes the deliveries enqueued under one handler name."""
 
     @property
     def name(self) -> str:
-        """The name that deliveries carry."""
+        """The handler name stored on deliveries."""
         ...
 
     @property
@@ -60,29 +58,29 @@ class Handler(Protocol):
         ...
 
     async def execute(self, lease: Lease, guard: LeaseGuard) -> Outcome | None:
-        """Run one attempt. May raise: the worker turns that into ``retryable``/``handler_error``, or, if nothing had
-        started, into a fault of our own, which is not charged.
+        """Run one attempt and return its outcome, or None if the lease was lost before it started.
 
-        An outcome that says :attr:`Flag.CLOSED_IN_HANDLER` is recorded already: it was committed with the effect.
-        None says that there is nothing to record: the lease was lost before anything started.
+        An outcome with :attr:`Flag.CLOSED_IN_HANDLER` was already committed in the handler's transaction. The worker
+        records an exception as ``retryable``/``handler_error`` or, if execution had not started, as a local fault that
+        uses no attempt.
         """
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Reaped:
-    """What one pass of the reaper did."""
+    """The result of one pass of the reaper, which handles expired leases and deliveries."""
 
     expired_leases: int = 0
     expired_ages: int = 0
     more: bool = False
-    """The pass was full: there may be more."""
+    """Whether the pass reached its batch limit, so more may remain."""
     lost: tuple[tuple[str, str], ...] = ()
     """The handler and destination of each attempt whose lease had expired."""
 
 
 class Grant(NamedTuple):
-    """What a handler's new work is granted, and which envelope version is written for it."""
+    """The retry policy and envelope version for a handler's new jobs."""
 
     handler: str
     envelope_version: int
@@ -90,39 +88,38 @@ class Grant(NamedTuple):
 
 
 class Extended(NamedTuple):
-    """The leases that could not be extended, by their seqs. All others were."""
+    """Sequence numbers of the leases that could not be extended."""
 
     lost: set[int]
-    """No longer held."""
+    """Leases that the worker no longer holds."""
     untouched: frozenset[int] = frozenset()
-    """Held, and not extended: somebody else's transaction was at them."""
+    """Leases that are still held but were locked by another transaction."""
 
 
 class Claimed(NamedTuple):
-    """What one claim brought, and what it learned on the way. Times are ledger microseconds."""
+    """The leases granted by a claim, with hints on when to claim again. Times are ledger microseconds."""
 
     leases: list[Lease]
     dwells: list[int]
-    """For each lease, how long it had been due."""
+    """The queue wait time of each leased delivery."""
     look_at: int | None = None
-    """The earliest time at which more can be claimed: a delivery falls due, or its gate opens. None: time alone brings
-    nothing."""
+    """The earliest time at which a delivery becomes due or unthrottled, or None if there is no such time."""
     more: bool = False
-    """The look was cut short: ask again at once, whatever it brought."""
+    """Whether the scan stopped early. If so, claim again immediately."""
     probes: frozenset[int] = frozenset()
-    """Of the leases, the seqs that try a destination whose breaker is half-open."""
+    """Sequence numbers of the leases that probe a half-open circuit breaker."""
     solo: bool = False
-    """Something is due that must be attempted alone, in a process of its own."""
+    """Whether a due delivery must run in an isolated process."""
     closed: bool = False
-    """Something is due that a gate keeps back: it is no reason to ask again before ``look_at``."""
+    """Whether due deliveries are throttled. They cannot be claimed before ``look_at``."""
     full: bool = False
-    """A limit on concurrency was in the way: something may be had as soon as an attempt has ended."""
+    """Whether a concurrency limit was reached. More may be claimable as soon as an attempt finishes."""
     lock_wait_us: int = 0
-    """How long the claim waited for gates that other claims held."""
+    """Time spent waiting for limit rows locked by other claims."""
 
 
 class Wants(NamedTuple):
-    """How many leases a claim asks for: first attempts, retries, redrives. What one lane has not, another gets."""
+    """Leases requested for first attempts, retries and replays. A lane's unused quota goes to the others."""
 
     fresh: int
     retry: int = 0
@@ -130,21 +127,22 @@ class Wants(NamedTuple):
 
 
 Granted = Callable[[Sequence[Lease]], None]
-"""Called with a claim's leases as soon as the ledger grants them, in any thread, so that they are extended even while
-the event loop is busy. If the claim then raises, forget them."""
+"""Callback, run in any thread, that receives leases as soon as they are granted, so that they can be extended while the
+event loop is busy. If the claim then raises, discard them.
+"""
 
 
 def unheard(leases: Sequence[Lease]) -> None:
-    """Does nothing: for callers that only need the claim's result."""
+    """Ignore granted leases. The default for callers that only need the claim's result."""
 
 
 def at_once(now: int) -> int:
-    """The default of ``lost_by``: a lease that has run out always proves that its worker is lost."""
+    """Treat every expired lease as a lost worker. The default for ``lost_by``."""
     return now
 
 
 class WorkLedger(Protocol):
-    """What a worker asks of a ledger. What a method writes is committed when it returns."""
+    """The ledger operations used by a worker. Each method commits before it returns."""
 
     async def register_worker(
         self,
@@ -154,14 +152,15 @@ class WorkLedger(Protocol):
         slots: int = 0,
         app_version: str | None = None,
     ) -> int:
-        """A new worker's number, for its leases. ``grants`` are kept where SQL alone can enqueue.
+        """Register a worker and return its ID.
 
-        ``slots`` is how many attempts it makes at once; 0: it does not say. ``app_version`` is the application's own.
+        ``grants`` are stored by ledgers that support enqueuing from SQL. ``slots`` is the worker's concurrency, or 0 if
+        unspecified. ``app_version`` is the application's version.
         """
         ...
 
     async def retire_worker(self, worker: int) -> None:
-        """The worker stopped; its unexpired leases stay and will expire."""
+        """Mark a worker as stopped. Its remaining leases expire normally."""
         ...
 
     async def claim(
@@ -175,28 +174,27 @@ class WorkLedger(Protocol):
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = unheard,
     ) -> Claimed:
-        """Charge and lease due deliveries of these (handler, envelope version) routes: fairly between tenants and their
-        flows, and within every limit.
+        """Lease due deliveries for the (handler, envelope version) routes, counting an attempt for each.
 
-        Permits are taken in the same statement. ``solo`` asks for what must be attempted alone, and for nothing else.
-        Nothing is taken for a (handler, destination) that is named in ``without``.
+        Selection is fair across tenants and flows, and limits are applied in the same statement. ``solo`` selects only
+        deliveries that need an isolated process. ``without`` excludes (handler, destination) pairs.
         """
         ...
 
     async def report(self, worker: int, report: WorkerReport, rules: BreakerRules) -> frozenset[str]:
-        """Add a worker's figures, and let breakers judge them; returns the destinations whose breaker is not closed."""
+        """Record worker statistics, update circuit breakers, and return destinations whose breaker is not closed."""
         ...
 
     async def leftover(self, worker: int) -> list[Lease]:
-        """What claims brought whose wait was cancelled; waits for one that is still on its way. Each is given once."""
+        """Return, once each, the leases granted to cancelled claims. Waits for any such claim still in progress."""
         ...
 
     async def close_attempts(self, worker: int, closings: Sequence[Closing]) -> list[Closed]:
-        """Record outcomes, one result per closing, in order; what is answered ``later`` is to be said again."""
+        """Record outcomes and return one result for each, in order. Resubmit those with the result ``later``."""
         ...
 
     async def extend(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> set[int]:
-        """Extend (seq, fence) leases; returns the seqs that are no longer held."""
+        """Extend (seq, fence) leases and return the sequence numbers of those no longer held."""
         ...
 
     async def reap(
@@ -206,50 +204,48 @@ class WorkLedger(Protocol):
         routes: Iterable[tuple[str, int]],
         lost_by: Callable[[int], int] = at_once,
     ) -> Reaped:
-        """End lost workers' leases as ``unknown``/``worker_lost`` and waiting work past its age budget.
+        """Record expired leases as ``unknown``/``worker_lost``, and dead-letter deliveries past their maximum age.
 
-        ``lost_by(now)`` is asked inside the transaction, in any thread, with its ledger time. If it returns ``now``,
-        every lease that has run out is a lost worker's. If it returns an earlier time, only those are that had run out
-        when some worker was last at the ledger by then.
+        ``lost_by(now)`` is called in the transaction, from any thread, with the ledger time. If it returns ``now``, all
+        expired leases are reaped. If it returns an earlier time, a lease is reaped only if it had expired by the last
+        worker activity up to that time.
         """
         ...
 
     async def overdue(self) -> bool:
-        """Whether any lease or age budget has run out."""
+        """Return whether any lease has expired or any delivery has passed its maximum age."""
         ...
 
     async def next_due(self, routes: Sequence[tuple[str, int]], after: int = -1) -> int | None:
-        """When the next waiting delivery of these routes is due, of those due later than ``after``, in ledger
-        microseconds; None if none.
-        """
+        """Return the earliest due time later than ``after`` on these routes, in ledger microseconds, or None."""
         ...
 
     async def outstanding(self, routes: Sequence[tuple[str, int]]) -> bool:
-        """Whether anything of these routes is leased, or waits without being held."""
+        """Return whether any delivery on these routes is leased, or waiting and not held."""
         ...
 
     def stamp(self) -> int:
-        """A number that changes when another process commits; cheap enough to read every few milliseconds."""
+        """Return a number that changes when another process commits. Cheap enough to poll every few milliseconds."""
         ...
 
     def estimate(self) -> int:
-        """Ledger time as far as this process can tell without asking."""
+        """Estimate the ledger's time without querying the database."""
         ...
 
     async def now(self) -> int:
-        """Ledger time, in microseconds UTC."""
+        """Return the ledger's time in Unix microseconds."""
         ...
 
     async def policy(self, version: int) -> Policy:
-        """The frozen policy behind a version."""
+        """Return the stored retry policy with this version."""
         ...
 
 
 class Mechanism(Protocol):
-    """What hands due work to a worker. The ledger stays the authority: each lease was won in it."""
+    """Transport that supplies due deliveries to a worker. Leases are always granted by the ledger."""
 
     def hint(self) -> None:
-        """There may be work: look now."""
+        """Wake the worker to check for new deliveries."""
         ...
 
     async def receive(
@@ -263,7 +259,7 @@ class Mechanism(Protocol):
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = unheard,
     ) -> Claimed:
-        """As many leases as are wanted at most, charged and durable. See :meth:`WorkLedger.claim`."""
+        """Claim up to the requested number of leases. See :meth:`WorkLedger.claim`."""
         ...
 
     async def wait(self, routes: Sequence[tuple[str, int]], timeout_s: float) -> None:

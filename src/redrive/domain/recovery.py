@@ -1,4 +1,4 @@
-"""Which dead deliveries may come back, and with which budget. Pure."""
+"""Eligibility rules and retry budgets for replaying dead letters."""
 
 from __future__ import annotations
 
@@ -9,37 +9,36 @@ from redrive.domain.effect import Verdict
 from redrive.domain.policy import OnUnknown, Policy
 
 MAX_GENERATIONS: Final = 3
-"""How often one delivery may be brought back; beyond that an admin has to say so."""
+"""Maximum number of replays per delivery, unless an admin overrides it."""
 ATTEMPTS: Final = 3
-"""How many attempts a delivery gets when it is brought back, unless its policy allows fewer: what fails again shows it
-soon."""
+"""Attempts per replay, unless the policy allows fewer. Kept low so that a repeated failure shows quickly."""
 
 
 class LeftOut(enum.StrEnum):
-    """Why a dead delivery is not brought back."""
+    """The reason a delivery is excluded from a replay."""
 
     APPLIED = "applied"
-    """It took effect: doing it again does it twice."""
+    """The delivery took effect, so a replay would duplicate it."""
     IN_DOUBT = "in_doubt"
-    """It may have taken effect, and nobody could tell a repeat."""
+    """The delivery may have taken effect, and a duplicate could not be detected."""
     ELSEWHERE = "elsewhere"
-    """Another plan that is still good has it."""
+    """The delivery is already in another active replay plan."""
     DESTINATION_DISABLED = "destination_disabled"
     PAUSED = "paused"
     GENERATIONS_SPENT = "generations_spent"
-    """It was brought back as often as may be."""
+    """The delivery has reached the maximum number of replays."""
     NO_WORKER = "no_worker"
-    """Workers run, and none of them knows its handler and payload version."""
+    """Workers are running, but none supports the delivery's handler and payload version."""
     UNDER_WAY = "under_way"
-    """It was named, and is not dead: it waits, or is being attempted."""
+    """The requested delivery is still waiting or running."""
     DELIVERED = "delivered"
-    """It was named, and has been delivered."""
+    """The requested delivery has already been delivered."""
     CLOSED = "closed"
-    """It was named, and somebody has cancelled or closed it; or retention has taken it."""
+    """The requested delivery was cancelled, resolved, or deleted by ledger retention."""
 
 
 class Facts(NamedTuple):
-    """What decides whether one dead delivery may come back."""
+    """The facts that determine whether a dead letter can be replayed."""
 
     effect: str
     """A :class:`~redrive.domain.effect.Verdict`."""
@@ -48,20 +47,20 @@ class Facts(NamedTuple):
     disabled: bool = False
     paused: bool = False
     served: bool = True
-    """Whether a live worker knows its handler and payload version, or none runs at all."""
+    """Whether a live worker supports the handler and payload version. Also True if no worker is running."""
     recognised: bool = True
-    """Whether its receiver is sent the delivery's ID, as with every webhook, and can recognise a repeat by it."""
+    """Whether the receiver gets the delivery ID and can deduplicate by it. True for all webhooks."""
 
 
 def left_out(
     facts: Facts, policy: Policy, *, doubts_settled: bool = False, most: int = MAX_GENERATIONS
 ) -> LeftOut | None:
-    """What keeps a dead delivery out of a plan; None: nothing does.
+    """Return the reason to exclude a dead letter from a replay plan, or None if it is eligible.
 
-    A delivery that may have taken effect comes back if its policy asks the receiver first, or if it is a webhook and
-    its policy retries it, since the receiver can recognise a repeat. Anything else is for a person to check, as a job
-    may charge a card twice; ``doubts_settled`` says that somebody has. ``most`` is how often one delivery may be
-    brought back.
+    A delivery that may have taken effect is eligible if its policy uses a confirm function, or if it is a webhook whose
+    policy retries unknown outcomes, since the receiver can deduplicate. Others need a manual check, because a job could
+    charge a card twice; ``doubts_settled`` states that it was done. ``most`` is the maximum number of replays per
+    delivery.
     """
     if facts.effect == Verdict.APPLIED:
         return LeftOut.APPLIED
@@ -80,5 +79,5 @@ def left_out(
 
 
 def budget(policy: Policy, now: int, attempts: int = ATTEMPTS) -> tuple[int, int]:
-    """Attempts, and the deadline in microseconds, of a generation that is opened ``now``."""
+    """Return (maximum attempts, deadline in microseconds) for a replay that starts at ``now``."""
     return min(attempts, policy.max_attempts), now + policy.max_age

@@ -1,4 +1,4 @@
-"""How much people may bring back, and what they need somebody else for. Pure."""
+"""Size limits, rate limits and approval rules for replays."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from redrive.errors import ConfigError, InvalidInput
 
 
 def is_same_person(one: str, other: str) -> bool:
-    """Whether two actors may be one: ``ann@laptop`` and ``Ann@bastion`` are."""
+    """Return whether two actors have the same user name, such as ``ann@laptop`` and ``Ann@bastion``."""
     return one.partition("@")[0].lower() == other.partition("@")[0].lower()
 
 
 @dataclass(frozen=True, slots=True)
 class Ceiling:
-    """The most that a role may bring back with one plan, and how fast."""
+    """The maximum size and rate of a replay for one role."""
 
     deliveries: int
     rate: Rate
@@ -28,11 +28,15 @@ class Ceiling:
 
 @dataclass(frozen=True, slots=True)
 class RecoveryRules:
-    """What people may do alone, and what they need somebody else for.
+    """Limits and approval rules for replaying dead letters.
 
-    A plan of more than ``approve_over`` deliveries has to be approved by another person than its author; None: none
-    has. For dead letters with a cause in ``proof_for`` (``permanent``, ...) the ledger itself must show that something
-    changed since; for the others the reason that is given is enough. A plan is good for ``good_for`` microseconds.
+    Attributes:
+        approve_over: Plans with more deliveries need a second person's approval. None turns approval off.
+        proof_for: Dead-letter causes, such as ``permanent``, that can be replayed only if the ledger shows a change
+            since the failure. For other causes, a stated reason is enough.
+        good_for: Microseconds until a plan expires. Defaults to 2 hours.
+        operator: Maximum size and rate for operators. Defaults to 5,000 deliveries at 10/s.
+        approver: Maximum size and rate for approvers. Defaults to 100,000 deliveries at 100/s.
     """
 
     approve_over: int | None = 1000
@@ -43,9 +47,9 @@ class RecoveryRules:
 
     @classmethod
     def parse(cls, raw: RecoveryRules | Mapping[str, Any]) -> Self:
-        """Rules as settings say them: ``{"approve_over": 500, "operator": {"deliveries": 1000, "rate": "5/s"}}``.
+        """Parse settings such as ``{"approve_over": 500, "operator": {"deliveries": 1000, "rate": "5/s"}}``.
 
-        Raises :class:`ConfigError`.
+        Raises :class:`ConfigError` for an unknown or invalid setting.
         """
         if isinstance(raw, cls):
             return raw
@@ -75,11 +79,11 @@ class RecoveryRules:
         return f"{alone} without approval; at most {roles}{proof}; plans are good for {self.good_for // MINUTE} min"
 
     def needs_second(self, count: int) -> bool:
-        """Whether another person than its author has to approve a plan of so many."""
+        """Return whether a plan of ``count`` deliveries needs a second person's approval."""
         return self.approve_over is not None and count > self.approve_over
 
     def ceiling(self, role: Role) -> Ceiling | None:
-        """The bounds of a role; None: it has none."""
+        """Return the role's replay limits, or None if it is unlimited."""
         return self.approver if role is Role.APPROVER else None if role is Role.ADMIN else self.operator
 
 

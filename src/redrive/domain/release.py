@@ -1,4 +1,4 @@
-"""How a release goes on: how many deliveries go out next, and when it halts itself. Pure."""
+"""Pacing and automatic halting of a running replay."""
 
 from __future__ import annotations
 
@@ -8,21 +8,20 @@ from typing import Final, NamedTuple
 from redrive.domain.gates import Rate
 
 CANARY: Final = 20
-"""How many go first, alone, unless the plan says otherwise."""
+"""Default size of the canary batch, which must finish before the rest is released."""
 HALT_PERCENT: Final = 5
 HALT_SAMPLE: Final = 50
-"""A release does not halt itself before so many have ended, or all of its canary if that is smaller."""
+"""Deliveries that must finish before a replay can halt automatically. A smaller canary batch lowers this."""
 UNDER_WAY_S: Final = 60
-"""No more are under way than the rate releases in so many seconds, so that a slow receiver is not buried."""
+"""Limit on unfinished deliveries, in seconds' worth of the replay rate. Protects a slow receiver."""
 AHEAD_S: Final = 1
-"""No more wait for their first attempt than the rate releases in so many seconds: all of them start at once after a
-pause."""
+"""Limit on released but unattempted deliveries, in seconds' worth of the rate. Prevents a burst after a pause."""
 _LEAST_UNDER_WAY: Final = 100
-"""So many may always be under way, however slow the rate."""
+"""Minimum limit on unfinished deliveries, regardless of the rate."""
 
 
 class State(enum.StrEnum):
-    """Where a redrive stands."""
+    """The state of a replay."""
 
     PLANNED = "planned"
     REJECTED = "rejected"
@@ -30,19 +29,20 @@ class State(enum.StrEnum):
     HALTED = "halted"
     DONE = "done"
     ENDED = "ended"
-    """Somebody ended it: what had not gone out stays dead."""
+    """An operator ended the replay. Unreleased deliveries remain dead letters."""
     EXPIRED = "expired"
-    """It was not released in time."""
+    """The plan expired before it was released."""
 
     @property
     def over(self) -> bool:
-        """Whether nothing of it will ever be released again."""
+        """Whether the state is final, so that no more deliveries will be released."""
         return self in (State.REJECTED, State.DONE, State.ENDED, State.EXPIRED)
 
 
 class Progress(NamedTuple):
-    """How far a release is. ``selected`` is always the sum of ``delivered``, ``failed``, ``skipped``, ``under_way`` and
-    ``to_go``.
+    """The progress of a replay.
+
+    ``selected`` is always the sum of ``delivered``, ``failed``, ``skipped``, ``under_way`` and ``to_go``.
     """
 
     selected: int
@@ -64,18 +64,18 @@ class Progress(NamedTuple):
         return self.delivered + self.failed
 
     def since(self, released: int, delivered: int, failed: int) -> Progress:
-        """The same without what went out earlier: so many were released, and of these so many delivered and failed."""
+        """Return the progress after subtracting the counts for deliveries released earlier."""
         return self._replace(
             released=self.released - released, delivered=self.delivered - delivered, failed=self.failed - failed
         )
 
 
 def may_go(progress: Progress, lately: Progress, canary: int, rate: Rate, unstarted: int) -> int:
-    """How many more may go out now, if the rate has room for them.
+    """Return how many more deliveries may be released now, before applying the rate limit.
 
-    ``lately`` counts from when the release began or was resumed last. The first ``canary`` of these go alone: nothing
-    follows until all of them have ended. ``unstarted`` wait for their first attempt, perhaps behind a pause or because
-    no worker runs. Then the others do not go out, so that a halt still stops them.
+    ``lately`` is the progress since the replay last started or resumed. Its first ``canary`` deliveries must finish
+    before any others are released. ``unstarted`` counts released deliveries not yet attempted, for example during a
+    pause or with no worker running. They hold back the rest, so that a halt can still stop those.
     """
     if lately.released < canary:
         most = canary - lately.released
@@ -88,8 +88,6 @@ def may_go(progress: Progress, lately: Progress, canary: int, rate: Rate, unstar
 
 
 def fails_too_often(lately: Progress, canary: int, halt_percent: int) -> bool:
-    """Whether a release halts itself: of what went out and ended since it began or was resumed, more than
-    ``halt_percent`` has failed again.
-    """
+    """Return whether more than ``halt_percent`` of the finished deliveries failed since the last start or resume."""
     sample = min(canary or HALT_SAMPLE, HALT_SAMPLE)
     return lately.ended >= sample and lately.failed * 100 > halt_percent * lately.ended

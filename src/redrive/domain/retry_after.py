@@ -1,4 +1,4 @@
-"""Retry-After: what a receiver asked for, read strictly.
+"""Strict parsing of the Retry-After header.
 
 The grammar is RFC 9110 section 10.2.3: ``delay-seconds`` (ASCII digits only) or one of the three
 HTTP-date forms of section 5.6.7. Everything else is malformed, and the caller falls back to its own
@@ -32,13 +32,10 @@ _ASCTIME = re.compile(f"{_SHORT_DAY} {_MONTH} ([0-9]{{2}}| [0-9]) {_TIME} ([0-9]
 
 
 def parse_retry_after(value: str | bytes | None, now_us: int) -> int | None:
-    """Microseconds to wait from ``now_us`` (Unix time in microseconds), or None.
+    """Return the microseconds to wait from ``now_us`` (Unix microseconds), from 0 to ten years. Never raises.
 
-    None means that the header is absent or malformed; several values in one field are malformed. A date
-    in the past is 0. The result is between 0 and ten years. Never raises.
-
-    The day name has to be one of the seven and is not compared with the date: a receiver that gets it wrong
-    has still named an instant. A leap second (``:60``) is accepted, as the grammar does.
+    Returns None if the header is absent, malformed or has several values. A past date gives 0. The day name must be
+    valid but need not match the date, which is unambiguous without it. Leap seconds (``:60``) are accepted.
     """
     if isinstance(value, bytes):
         # Latin-1 never fails, and no character beyond ASCII matches below.
@@ -59,7 +56,7 @@ def parse_retry_after(value: str | bytes | None, now_us: int) -> int | None:
 
 
 def _http_date(text: str, now_us: int) -> int | None:
-    """Unix seconds of an HTTP-date, or None."""
+    """Parse an HTTP-date into Unix seconds, or return None."""
     if match := _IMF_FIXDATE.fullmatch(text):
         day, month, year, hour, minute, second = match.groups()
         return _seconds(int(year), _MONTHS[month], int(day), int(hour), int(minute), int(second))
@@ -74,7 +71,7 @@ def _http_date(text: str, now_us: int) -> int | None:
 
 
 def _full_year(short: int, rest: tuple[int, int, int, int, int], now_us: int) -> int:
-    """The year meant by two digits: the latest one that is not more than 50 years ahead (RFC 9110 5.6.7)."""
+    """Expand a two-digit year to the latest match that is at most 50 years ahead (RFC 9110, 5.6.7)."""
     try:
         now = _EPOCH + timedelta(microseconds=now_us)
     except OverflowError:

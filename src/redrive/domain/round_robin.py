@@ -1,15 +1,15 @@
-"""Weighted round robin, a claim at a time."""
+"""Weighted round robin that keeps its position between claims."""
 
 from __future__ import annotations
 
 
 def dealt(weights: dict[int, int], last: int, left: int, count: int) -> tuple[dict[int, int], tuple[int, int] | None]:
-    """How many of ``count`` leases each tenant gets, and where the next deal goes on.
+    """Distribute ``count`` leases among tenants, and return the allocation and the position to resume from.
 
-    Tenants take turns in the order of ``weights``, and a turn is as many leases as the tenant weighs. Four leases for
-    A, which weighs 2, and B, which weighs 1, go to A A B A: that is ``{A: 3, B: 1}``, and ``(A, 1)``, since one lease
-    is left of A's turn. The next deal is given these two as ``last`` and ``left``, and begins with that lease (None:
-    there is nobody). So a thousand deals of one lease come to the same as one deal of a thousand.
+    Tenants take turns in the order of ``weights``, each getting its weight in leases. With weights A=2 and B=1, four
+    leases go to A A B A. The result is ``{A: 3, B: 1}`` and ``(A, 1)``, since one lease of A's turn remains. Pass that
+    position as ``last`` and ``left`` next time, so that many small calls allocate the same as one large call. The
+    position is None if there are no tenants.
     """
     turns = dict.fromkeys(weights, 0)
     if left:

@@ -1,4 +1,4 @@
-"""What a handler raises to say how its work ended, other than by returning."""
+"""Exceptions that a handler raises to report the outcome of a job."""
 
 from __future__ import annotations
 
@@ -23,15 +23,20 @@ _ALLOWED = frozenset(
 
 
 class Signal(Exception):
-    """Base of what a handler raises on purpose."""
+    """Base class of the exceptions that a handler raises to report an outcome."""
 
 
 class Retry(Signal):
-    """Try again within the budget, not before ``after`` if it is given: seconds, a timedelta or text (``"5m"``).
+    """Raise from a handler to retry the job, if its retry budget allows.
 
-    With ``block`` the delivery's whole destination waits for that long, as after an HTTP 429: no delivery to it starts
-    before, and none of them is charged for waiting. At most ten years. Raises :class:`~redrive.errors.InvalidInput` for
-    anything else, and for ``block`` without ``after``.
+    Args:
+        after: Minimum delay: seconds, a timedelta or a string such as ``"5m"``, up to ten years. Defaults to the
+            policy's backoff.
+        block: Also delay all other deliveries to the same destination, as after HTTP 429. They use no attempts while
+            waiting.
+
+    Raises:
+        InvalidInput: ``after`` is invalid, or ``block`` is set without it.
     """
 
     def __init__(self, after: float | timedelta | str | None = None, *, block: bool = False) -> None:
@@ -48,9 +53,9 @@ class Retry(Signal):
 
 
 class Postponed(Retry):
-    """Raised by redrive's own handlers: try later, without using up an attempt.
+    """Raised by built-in handlers to retry later without using an attempt.
 
-    The whole destination waits; with ``alone`` only this delivery does, because another worker has to do it.
+    The whole destination waits. With ``alone`` only this delivery does, because it needs a different worker.
     """
 
     def __init__(self, after: timedelta | str, *, alone: bool = False) -> None:
@@ -58,28 +63,30 @@ class Postponed(Retry):
 
 
 class Permanent(Signal):
-    """Waiting cannot help: straight to a dead letter with this category.
+    """Raise from a handler to dead-letter the job immediately, without retrying.
 
-    One of ``payload_invalid``, ``policy``, ``rejected`` (the default), ``gone``, ``handler_error``,
-    ``http_4xx``, ``http_5xx``, ``http_429``. Whatever else it is given is a reason for people, as in
-    ``Permanent("no such address")``: that goes into the log, not onto the ledger.
+    Args:
+        category: ``rejected`` (the default), ``payload_invalid``, ``policy``, ``gone``, ``handler_error``,
+            ``http_4xx``, ``http_5xx`` or ``http_429``. Any other value is treated as the reason, as in ``Permanent("no
+            such address")``.
+        *reason: An explanation, which is logged but not stored in the ledger.
     """
 
     def __init__(self, category: Category | object = Category.REJECTED, *reason: object) -> None:
-        # Nothing is refused: an error in here would turn what is permanent into something to try again.
+        # Accept any argument: raising here would turn a permanent failure into a retry.
         super().__init__(category, *reason)
         known = isinstance(category, str) and category in _ALLOWED
         self.category = Category(str(category)) if known else Category.REJECTED
         self.reason = " ".join(map(str, reason if known else self.args))
-        """For people; empty where there is none."""
+        """The human-readable reason, or an empty string."""
 
     def __str__(self) -> str:
         return self.reason or "permanent"
 
 
 class Unknown(Signal):
-    """The effect may have happened: follow the policy's ``unknown`` rule."""
+    """Raise from a handler if the job may or may not have taken effect. The policy's ``on_unknown`` rule applies."""
 
 
 class NoOp(Signal):
-    """There was nothing to do. Ends the delivery as ``no_op``."""
+    """Raise from a handler if there was nothing to do. The delivery finishes successfully as ``no_op``."""

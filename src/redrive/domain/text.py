@@ -1,4 +1,4 @@
-"""Text as people's programs save it: with a byte-order mark, or in UTF-16 as Windows does."""
+"""Decoding of text files that have a byte-order mark, such as UTF-16 files saved on Windows."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 
 _MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # before UTF-16, whose mark it begins with
+    (codecs.BOM_UTF32_LE, "utf-32-le"),  # check first: this mark starts with the UTF-16 mark
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
@@ -15,7 +15,7 @@ _MARKS: Final = (
 
 
 def as_utf8(data: bytes) -> bytes:
-    """The text in UTF-8 without a mark; unchanged where there is none, or where it is not what the mark says."""
+    """Convert text with a byte-order mark to plain UTF-8. Return it unchanged if it has no mark or fails to decode."""
     for mark, encoding in _MARKS:
         if data.startswith(mark):
             body = data[len(mark) :]

@@ -1,4 +1,4 @@
-"""Lengths of time in microseconds, which all stored times are."""
+"""Durations in microseconds, the unit of all stored times."""
 
 from __future__ import annotations
 
@@ -9,4 +9,4 @@ MINUTE: Final = 60 * SECOND
 HOUR: Final = 60 * MINUTE
 DAY: Final = 24 * HOUR
 TEN_YEARS: Final = 3660 * DAY
-"""The longest time that anything may take, leap days included."""
+"""The maximum allowed duration: ten years, with room for leap days."""

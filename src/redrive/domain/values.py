@@ -1,7 +1,7 @@
-"""Names and times as callers hand them in, checked once at the edge.
+"""Validation of caller-supplied names, times and durations.
 
-Nothing here normalises text: a name is kept as it was given, or refused. A refused value raises
-:class:`~redrive.errors.InvalidInput` that names the place and never repeats the value.
+Names are never normalized. An invalid value raises :class:`~redrive.errors.InvalidInput`, which names the parameter but
+never includes the value.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ SEGMENT = re.compile(r"[A-Za-z0-9_-]+")
 
 
 def check_label(value: object, param: str, *, max_length: int = MAX_NAME) -> str:
-    """A tenant or scope: any text of 1 to ``max_length`` characters without control characters.
+    """Validate a label such as a tenant or scope: a string of 1 to ``max_length`` characters.
 
-    NUL, other controls, lone surrogates, line separators, bidirectional overrides and white space at
-    either end are refused. Raises :class:`InvalidInput`.
+    Raises :class:`InvalidInput` for control characters, lone surrogates, line separators, bidirectional overrides, and
+    leading or trailing whitespace.
     """
     if not isinstance(value, str):
         raise InvalidInput(f"{param} must be text, not {type(value).__name__}", param=param)
@@ -51,8 +51,9 @@ def check_label(value: object, param: str, *, max_length: int = MAX_NAME) -> str
 
 
 def check_reason(value: object, param: str = "reason") -> str:
-    """Why somebody did something: text of up to :data:`MAX_REASON` characters that says something, over any number of
-    lines. NUL and lone surrogates are refused, since not every ledger keeps them. Raises :class:`InvalidInput`.
+    """Validate an audit reason: non-blank, possibly multi-line text of up to :data:`MAX_REASON` characters.
+
+    Also raises :class:`InvalidInput` for NUL and lone surrogates, which not every database can store.
     """
     if not isinstance(value, str):
         raise InvalidInput(f"{param} must be text, not {type(value).__name__}", param=param)
@@ -66,10 +67,10 @@ def check_reason(value: object, param: str = "reason") -> str:
 
 
 def check_slug(value: object, param: str, *, max_length: int = MAX_NAME) -> str:
-    """A handler, destination, policy or environment name: ASCII letters, digits, ``_ . : -``.
+    """Validate a handler, destination, policy or environment name, or raise :class:`InvalidInput`.
 
-    The first character is a letter, a digit or ``_``, so that a name is never taken for an option on a
-    command line. Raises :class:`InvalidInput`.
+    Names consist of ASCII letters, digits and ``_ . : -``. They start with a letter, digit or ``_``, so that they
+    cannot be mistaken for command-line options.
     """
     text = check_label(value, param, max_length=max_length)
     if not _SLUG.fullmatch(text):
@@ -81,9 +82,9 @@ def check_slug(value: object, param: str, *, max_length: int = MAX_NAME) -> str:
 
 
 def check_event_type(value: object, param: str = "event_type") -> str:
-    """An event type: segments of ASCII letters, digits, ``_`` and ``-``, joined by full stops.
+    """Validate an event type such as ``order.paid``, or raise :class:`InvalidInput`.
 
-    For example ``order.paid`` or ``customer.plan_changed``. Raises :class:`InvalidInput`.
+    An event type consists of dot-separated segments of ASCII letters, digits, ``_`` and ``-``.
     """
     text = check_label(value, param)
     if not all(SEGMENT.fullmatch(segment) for segment in text.split(".")):
@@ -114,7 +115,7 @@ _BARE = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,12}))?", re.ASCII)
 
 
 def utc_us(value: datetime, param: str = "at") -> int:
-    """Unix time of an aware datetime, in microseconds. A naive datetime raises :class:`InvalidInput`."""
+    """Convert a timezone-aware datetime to Unix microseconds. Raises :class:`InvalidInput` if it is naive."""
     if not isinstance(value, datetime):
         raise InvalidInput(f"{param} must be a datetime, not {type(value).__name__}", param=param)
     if value.utcoffset() is None:
@@ -127,11 +128,11 @@ def utc_us(value: datetime, param: str = "at") -> int:
 
 
 def duration_us(value: timedelta | float | str, param: str = "duration") -> int:
-    """A length of time in microseconds, between 0 and ten years.
+    """Convert a duration of up to ten years to microseconds.
 
-    Accepts a timedelta, a number of seconds, or text: ``15m``, ``1h30m``, ``500ms``, ``2 s``, ``1.5h``; units
-    ``w d h m s ms us``, from large to small, each once; a bare number is seconds. Raises
-    :class:`InvalidInput` for negative, NaN, infinite or longer values, booleans and other types.
+    Accepts a timedelta, a number of seconds, or a string such as ``15m``, ``1h30m``, ``500ms``, ``2 s`` or ``1.5h``.
+    The units ``w d h m s ms us`` may each appear once, in that order; the default is seconds. Raises
+    :class:`InvalidInput` for negative, non-finite or longer values, booleans and other types.
     """
     if isinstance(value, bool):
         raise InvalidInput(f"{param} must be a duration, not a boolean", param=param)
@@ -142,7 +143,7 @@ def duration_us(value: timedelta | float | str, param: str = "duration") -> int:
     elif isinstance(value, float):
         if not math.isfinite(value):
             raise InvalidInput(f"{param} is not a finite number", param=param)
-        # The bound comes first: the product of a huge float may be infinite.
+        # Clamp first, because multiplying a huge float can overflow to infinity.
         total = round(min(max(value, -1.0), 4e9) * SECOND) if value >= 0 else -1
     elif isinstance(value, str):
         total = _text_us(value, param)
@@ -156,7 +157,7 @@ def duration_us(value: timedelta | float | str, param: str = "duration") -> int:
 
 
 def seconds(value: timedelta | float | str, param: str = "duration") -> float:
-    """A length of time as seconds. Numbers are left as they are; the rest is read by :func:`duration_us`."""
+    """Convert a duration to seconds. Numbers are returned unchanged; other values go through :func:`duration_us`."""
     if isinstance(value, int | float) and not isinstance(value, bool):
         return value
     return duration_us(value, param) / 1e6

@@ -1,4 +1,4 @@
-"""What a worker tells the ledger about once a second: figures for breakers, metrics and fairness."""
+"""Statistics that workers report about once a second, for circuit breakers, metrics and fairness."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class TenantTally(NamedTuple):
-    """What one tenant was given since the last report. Times are microseconds."""
+    """One tenant's attempt count and queue wait times, in microseconds, since the last report."""
 
     tenant: str
     served: int
@@ -16,24 +16,24 @@ class TenantTally(NamedTuple):
 
 
 class DestinationTally(NamedTuple):
-    """How attempts at one destination went since the last report: what they say of the destination's health."""
+    """One destination's health statistics since the last report."""
 
     destination: str
     succeeded: int
     failed: int
     succeeded_started_at: int | None
-    """When the last-started of those that succeeded had started, ledger microseconds."""
+    """The latest start time of a successful attempt, in ledger microseconds."""
     failed_started_at: int | None
     refused: int = 0
-    """Of those that failed, how many for their credential."""
+    """Number of the failures that were rejected credentials."""
     throttled: int = 0
-    """How many more were answered 429, without a time to come back."""
+    """Number of 429 responses without Retry-After. Not included in ``failed``."""
     longest_us: int = 0
-    """How long the longest of them took."""
+    """Duration of the longest attempt."""
 
 
 class EndTally(NamedTuple):
-    """Attempts for one handler and destination that ended alike since the last report."""
+    """Attempts since the last report with the same handler, destination, outcome and category."""
 
     handler: str
     destination: str
@@ -41,9 +41,9 @@ class EndTally(NamedTuple):
     category: str
     attempts: int
     by_duration: Sequence[int] = ()
-    """How many fell into each bucket of ``metrics.ATTEMPT_S``; empty where nobody knows how long they took."""
+    """Count per bucket of ``metrics.ATTEMPT_S``. Empty if the durations are unknown."""
     duplicates: int = 0
-    """Of how many the receiver said that it had seen the delivery before."""
+    """Number of attempts that the receiver reported as duplicates."""
     duration_us: int = 0
 
 
@@ -53,11 +53,11 @@ class AgesLeft(NamedTuple):
     handler: str
     policy_version: int
     left_us: Sequence[int]
-    """How much of its age budget each had left: its policy says how old it was."""
+    """Each delivery's remaining time until its deadline. Subtracting it from ``max_age`` gives the age."""
 
 
 class WorkerReport(NamedTuple):
-    """What a worker did since its last report, about a second ago."""
+    """A worker's activity since its last report."""
 
     tenants: Sequence[TenantTally] = ()
     destinations: Sequence[DestinationTally] = ()

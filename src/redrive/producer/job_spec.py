@@ -1,4 +1,4 @@
-"""One job to enqueue: what the caller gives, checked completely before the ledger is touched."""
+"""Job specifications, which are fully validated before the ledger is accessed."""
 
 from __future__ import annotations
 
@@ -25,13 +25,19 @@ from redrive.worker.jobs import JobHandler
 
 @dataclass(frozen=True, slots=True)
 class JobSpec:
-    """One piece of work to enqueue.
+    """A job to enqueue with ``enqueue_many``.
 
-    ``key`` is the work's natural identity within (handler, tenant), or ``UNIQUE``. ``delay`` is seconds, a
-    timedelta or text (``"15m"``), ``at`` an aware datetime; one of the two, and at most ten years ahead.
-    ``priority`` is 0 (first) to 3, among the work of one handler: workers take turns between handlers, so that none
-    starves. ``policy`` is this job's own, instead of its handler's; it must be given for a handler that this
-    application does not have, whose policy is not known here.
+    Attributes:
+        handler: Name of the handler that runs the job.
+        payload: JSON-serializable value passed to the handler.
+        key: Idempotency key, such as an order ID, unique per handler and tenant. Pass ``UNIQUE`` to skip deduplication.
+        tenant: Tenant that owns the job, used for fair scheduling, limits and access control.
+        scope: Label for filtering deliveries within the tenant.
+        destination: Service that the job calls, used for rate limits and the circuit breaker.
+        delay: Time until the job is due: seconds, a timedelta or a string such as ``"15m"``, up to ten years.
+        at: Timezone-aware due time, up to ten years ahead. Cannot be combined with ``delay``.
+        priority: 0 (highest) to 3, among jobs of the same handler. Handlers are served round robin.
+        policy: Retry policy. Defaults to the handler's; required if the handler is not registered here.
     """
 
     handler: str
@@ -49,7 +55,7 @@ class JobSpec:
 def prepare(
     spec: JobSpec, known: JobHandler | None, allow_unknown: bool, max_payload_bytes: int, clock: Callable[[], int]
 ) -> NewDelivery:
-    """Check one job completely. ``known`` is this application's handler of that name, if it has one."""
+    """Validate a job and build its delivery. ``known`` is its handler, if registered in this application."""
     name = spec.handler
     names = (name, spec.tenant, spec.scope, spec.destination)
     (_check_known_names if all(type(text) is str or text is None for text in names) else _check_names)(*names)
@@ -93,10 +99,10 @@ def prepare(
 
 
 def scheduled(handlers: Mapping[str, JobHandler], max_payload_bytes: int, schedule: Schedule, due: int) -> NewDelivery:
-    """The delivery of a schedule's due time. Its key, and so its ID, is the schedule's name and the nominal time.
+    """Build the delivery for a scheduled run, keyed by the schedule's name and nominal due time.
 
-    What begins a sweep goes where the sweep's partitions go: limits and pauses of the policy are about all of it, and
-    the ledger can tell whether it goes on.
+    A job that starts a sweep uses the same destination as the sweep's partitions. The policy's limits and pauses then
+    cover the whole sweep, and the ledger can tell whether it is still running.
     """
     at = instant(due)
     payload, key = {**schedule.payload, "due": at}, f"{schedule.name}:{at}"
@@ -117,14 +123,14 @@ def _check_names(handler: object, tenant: object, scope: object, destination: ob
 
 
 _check_known_names = lru_cache(maxsize=16_384)(_check_names)
-"""The same few names come with every job; only text is remembered, and a refusal never is."""
+"""Cached validation, since most jobs use the same few names. Only valid strings are cached."""
 
 
 def _policy(spec: JobSpec, known: JobHandler | None) -> Policy:
     policy = spec.policy
     if policy is None:
         if known is None:
-            # The handler's own is known to its application only: a default would replace it without a word.
+            # Only the handler's application knows its policy. A default here would silently override it.
             raise InvalidInput(
                 f"this application does not know the policy of handler {spec.handler!r}",
                 param="policy",

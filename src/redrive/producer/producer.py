@@ -1,4 +1,4 @@
-"""``Producer``: accepts jobs and events on one ledger, in a transaction of its own or in the caller's."""
+"""Enqueuing and publishing, in a separate transaction or in the caller's (the outbox pattern)."""
 
 from __future__ import annotations
 
@@ -42,16 +42,14 @@ MOMENT_S: Final = 0.5
 
 
 def _webhooks() -> ModuleType:
-    """Import the publishing code on first use: it is large, and programs that only enqueue never need it. No fork may
-    happen during the import.
-    """
+    """Import the publishing code on first use, since it is large and jobs do not need it. Blocks forks meanwhile."""
     with fork.GATE:
         from redrive.webhooks import publish
     return publish
 
 
 def _traced(order: Order[T], results: T, begun_ns: int) -> T:
-    """The ledger's answers, unchanged, with a span for each delivery that is new."""
+    """Emit a span for each new delivery and return ``results`` unchanged."""
     if tracing.active is not None:
         answers: Any = results
         if isinstance(order, Accept):
@@ -70,10 +68,10 @@ def _process_name() -> str:
 
 
 class Producer:
-    """Enqueues and publishes. The ledger is opened by the first use.
+    """Enqueues jobs and publishes events. The ledger is opened on first use.
 
-    ``handlers`` are those of this application, by name: they say which policy and envelope version a job is given.
-    The other arguments are those of :class:`~redrive.app.Redrive`.
+    ``handlers`` maps names to the application's handlers, which supply each job's retry policy and envelope version.
+    See :class:`~redrive.app.Redrive` for the other arguments.
     """
 
     def __init__(
@@ -108,7 +106,7 @@ class Producer:
         fork.in_child(self, type(self)._begin_anew)
 
     def _begin_anew(self) -> None:
-        """Start afresh in a forked child. The parent keeps its own counts of refused calls."""
+        """Reset state in a forked child. Rejection counts stay with the parent."""
         self._opening = threading.Lock()
         self.rejections = Rejections()
         opening.begin_anew(self.place)
@@ -116,8 +114,11 @@ class Producer:
             self.producer = self._process_name = _process_name()
 
     def on_record(self, path: str, producer: str) -> Self:
-        """A copy that shares this opened ledger and records its work under another path and producer. Close the
-        original, not the copy.
+        """Return a copy that shares this ledger but records a different origin. Close the original, not the copy.
+
+        Args:
+            path: Interface to record for enqueues, such as ``api``.
+            producer: Caller name to record for enqueues.
         """
         _ = self.ledger
         other = copy.copy(self)
@@ -128,7 +129,7 @@ class Producer:
 
     @property
     def url(self) -> str:
-        """The ledger's URL, as it was given."""
+        """The ledger's URL, as configured."""
         return self._url
 
     @url.setter
@@ -138,17 +139,17 @@ class Producer:
 
     @property
     def place(self) -> str:
-        """The URL with a relative file by its full path, which stays the same until :meth:`close`.
+        """The ledger's URL with a relative SQLite path made absolute. Fixed from first use until :meth:`close`.
 
-        Before its first use it is the file in the current folder. For a daemon, which has gone to ``/`` where none is,
-        it is the one where the application was made, or used it last.
+        The path is resolved against the working directory. If a daemon has changed to ``/`` and the file is not there,
+        the directory in which the application was created or last used applies.
         """
         return self._place if self._in_use else opening.found(self._url, self._place)
 
     def init(self) -> list[str]:
-        """Create the ledger, or bring it to this release's schema; returns the names of the steps applied.
+        """Create or migrate the ledger, and return the names of the migrations applied.
 
-        A relative file is made in the current folder.
+        A relative SQLite path is resolved against the working directory.
         """
         self.close()
         place = opening.located(self._url)
@@ -158,11 +159,11 @@ class Producer:
 
     @property
     def ledger(self) -> Ledger:
-        """The opened ledger. Raises a :class:`~redrive.errors.LedgerError` that says what is wrong with it."""
+        """The ledger, opened on first access. Raises :class:`~redrive.errors.LedgerError` if it cannot be opened."""
         fork.check()
         ledger = self._ledger
         if ledger is None:
-            # Two threads' first calls must not open two, nor a fork cut through the imports of one.
+            # Prevent two threads from both opening it, and a fork from interrupting its imports.
             with fork.GATE, self._opening:
                 ledger = self._ledger
                 if ledger is None:
@@ -174,14 +175,14 @@ class Producer:
     def close(self) -> None:
         """Finish queued writes and close the ledger. The object can be used again afterwards."""
         if self.rejections:
-            # Refused before the ledger was needed: it is opened now, if it can be, to count them.
+            # Calls were rejected before reaching the ledger. Try to open it to record their counts.
             with contextlib.suppress(RedriveError):
                 _ = self.ledger
         self._in_use = False
         if self._ledger is not None:
             ledger, self._ledger = self._ledger, None
             try:
-                # What cannot be counted now is kept: it must not hide the error that a ``with`` block ends with.
+                # Keep the counts on failure. An error here must not mask one raised in a ``with`` block.
                 with contextlib.suppress(RedriveError):
                     if self.rejections:
                         with self.rejections.handed_over() as counts:
@@ -191,7 +192,7 @@ class Producer:
                 self._close_within_s = None
 
     def hurry(self) -> None:
-        """The ledger does not answer: let :meth:`close` wait half a second at most, and leave the rest to a thread."""
+        """Limit the next :meth:`close` to 0.5 seconds, for an unresponsive database. A thread finishes closing."""
         self._close_within_s = MOMENT_S
 
     def __enter__(self) -> Self:
@@ -218,12 +219,35 @@ class Producer:
         connection: Any = None,
         allow_unknown: bool = False,
     ) -> Job:
-        """Accept one job; when this returns it is durable. See :class:`JobSpec` for the arguments.
+        """Enqueue a job. Without ``connection``, it is durably committed when this method returns.
 
-        With ``connection`` it happens inside the caller's own transaction on the ledger's database, and is rolled back
-        with it. The same key with the same payload returns the first delivery; with another payload it raises
-        :class:`~redrive.errors.Conflict`; over a ceiling, :class:`~redrive.errors.TooMuchWaiting`. An unknown handler
-        is an error unless ``allow_unknown``, which needs a ``policy``.
+        Enqueuing is idempotent: the same key and payload return the existing delivery.
+
+        Args:
+            handler: Name of the handler that runs the job.
+            payload: JSON-serializable value passed to the handler.
+            key: Idempotency key, such as an order ID, unique per handler and tenant. Pass ``UNIQUE`` to skip
+                deduplication.
+            tenant: Tenant that owns the job, used for fair scheduling, limits and access control.
+            scope: Label for filtering deliveries within the tenant.
+            destination: Service that the job calls, used for rate limits and the circuit breaker.
+            delay: Time until the job is due: seconds, a timedelta or a string such as ``"15m"``, up to ten years.
+            at: Timezone-aware due time, up to ten years ahead. Cannot be combined with ``delay``.
+            priority: 0 (highest) to 3, among jobs of the same handler. Handlers are served round robin.
+            policy: Retry policy. Defaults to the handler's; required if the handler is not registered here.
+            connection: Your connection or session to the ledger's database. The write commits or rolls back with your
+                open transaction (the outbox pattern).
+            allow_unknown: Allow a handler that is not registered in this application. Requires ``policy``.
+
+        Returns:
+            The delivery ID, and whether this call created the job.
+
+        Raises:
+            Conflict: The key was already used with a different payload.
+            TooMuchWaiting: A queue depth limit was reached.
+            UnknownHandler: The handler is not registered and ``allow_unknown`` is false.
+            InvalidInput: An argument is invalid, or the payload is too large.
+            LedgerError: The database cannot be used.
         """
         spec = JobSpec(handler, payload, key, tenant, scope, destination, delay, at, priority, policy)
         return self.enqueue_many([spec], connection=connection, allow_unknown=allow_unknown)[0]
@@ -231,12 +255,25 @@ class Producer:
     def enqueue_many(
         self, specs: Iterable[JobSpec], *, connection: Any = None, allow_unknown: bool = False
     ) -> list[Job]:
-        """Accept jobs in one transaction: all of them, or, on any error or conflict, none."""
+        """Enqueue several jobs atomically. Raises the same errors as :meth:`enqueue`, and then enqueues none.
+
+        Args:
+            specs: The jobs to enqueue.
+            connection: Your connection or session to the ledger's database. The write commits or rolls back with your
+                open transaction (the outbox pattern).
+            allow_unknown: Allow handlers that are not registered in this application. Their jobs need a ``policy``.
+
+        Returns:
+            One result per job, in order.
+        """
         order = self._job_order(specs, allow_unknown, connection)
         return jobs_of(order.items, self._take(order, connection))
 
     async def enqueue_async(self, handler: str, payload: Any = None, **arguments: Any) -> Job:
-        """As :meth:`enqueue`, without blocking the event loop; ``connection`` may be an async SQLAlchemy one."""
+        """Enqueue a job without blocking the event loop.
+
+        Takes the same arguments as :meth:`enqueue`. ``connection`` may be an async SQLAlchemy connection or session.
+        """
         connection = arguments.pop("connection", None)
         allow_unknown = arguments.pop("allow_unknown", False)
         spec = JobSpec(handler, payload, **arguments)
@@ -245,7 +282,7 @@ class Producer:
     async def enqueue_many_async(
         self, specs: Iterable[JobSpec], *, connection: Any = None, allow_unknown: bool = False
     ) -> list[Job]:
-        """As :meth:`enqueue_many`, without blocking the event loop."""
+        """Enqueue several jobs atomically without blocking the event loop. See :meth:`enqueue_many`."""
         order = self._job_order(specs, allow_unknown, connection)
         return jobs_of(order.items, await self._take_async(order, connection))
 
@@ -257,7 +294,7 @@ class Producer:
         return Accept(self._path_of(connection), self.producer, items)
 
     def accept(self, items: Sequence[NewDelivery]) -> list[Job]:
-        """As :meth:`enqueue_many`, of jobs that the engine has prepared: no ceiling keeps them out."""
+        """Enqueue deliveries prepared by redrive itself, bypassing queue depth limits."""
         return jobs_of(items, self._take(Accept(ENGINES_PATH, self.producer, items), None))
 
     # Publish.
@@ -274,22 +311,50 @@ class Producer:
         occurred_at: datetime | None = None,
         connection: Any = None,
     ) -> Publication:
-        """Accept an event and one delivery for each of the tenant's destinations that subscribes to its type.
+        """Publish an event, creating a webhook delivery for each of the tenant's destinations that subscribes to it.
 
-        ``payload`` bytes are stored once and sent byte for byte. Publishing the same ``event_id`` again returns the
-        first; with another type or payload it raises :class:`~redrive.errors.Conflict`. ``connection`` as in
-        :meth:`enqueue`.
+        Publishing is idempotent: repeating a call returns the original event and deliveries.
+
+        Args:
+            event_type: Event type, such as ``order.paid``.
+            payload: Request body, stored once for all destinations. Bytes and strings are sent unchanged; other values
+                are encoded as JSON.
+            event_id: Your idempotency key for the event, unique within the tenant, or ``UNIQUE`` to skip deduplication.
+            tenant: Tenant whose destinations receive the event.
+            scope: Label for filtering deliveries within the tenant. Defaults to each destination's scope.
+            content_type: Value of the Content-Type header.
+            occurred_at: When the event happened, as a timezone-aware datetime.
+            connection: Your connection or session to the ledger's database. The write commits or rolls back with your
+                open transaction (the outbox pattern).
+
+        Returns:
+            The event ID, the delivery IDs, and whether this call created the event.
+
+        Raises:
+            Conflict: ``event_id`` was already used with a different type or payload.
+            TooMuchWaiting: A queue depth limit was reached.
+            InvalidInput: An argument is invalid, or the payload is too large.
+            LedgerError: The database cannot be used.
         """
         event = _webhooks().Event(event_type, payload, event_id, tenant, scope, content_type, occurred_at)
         return self.publish_many([event], connection=connection)[0]
 
     def publish_many(self, events: Iterable[Event], *, connection: Any = None) -> list[Publication]:
-        """Accept events in one transaction: all of them, or, on any error or conflict, none."""
+        """Publish several events atomically. Raises the same errors as :meth:`publish`, and then publishes none.
+
+        Args:
+            events: The events to publish.
+            connection: Your connection or session to the ledger's database. The write commits or rolls back with your
+                open transaction (the outbox pattern).
+
+        Returns:
+            One result per event, in order.
+        """
         order = self._event_order(events, connection)
         return publications_of(order.events, self._take(order, connection))
 
     def tell(self, event_type: str, payload: Any, event_id: Any, tenant: str) -> Publication:
-        """Publish one of redrive's own events. Ceilings on waiting work do not apply."""
+        """Publish one of redrive's own events, bypassing queue depth limits."""
         event = _webhooks().Event(event_type, payload, tuple(event_id), tenant)
         order = replace(self._event_order([event], None), path=ENGINES_PATH)
         return publications_of(order.events, self._take(order, None))[0]
@@ -297,12 +362,12 @@ class Producer:
     async def publish_async(
         self, event_type: str, payload: Any, *, connection: Any = None, **arguments: Any
     ) -> Publication:
-        """As :meth:`publish`, without blocking the event loop."""
+        """Publish an event without blocking the event loop. Takes the same arguments as :meth:`publish`."""
         event = _webhooks().Event(event_type, payload, **arguments)
         return (await self.publish_many_async([event], connection=connection))[0]
 
     async def publish_many_async(self, events: Iterable[Event], *, connection: Any = None) -> list[Publication]:
-        """As :meth:`publish_many`, without blocking the event loop."""
+        """Publish several events atomically without blocking the event loop. See :meth:`publish_many`."""
         order = self._event_order(events, connection)
         return publications_of(order.events, await self._take_async(order, connection))
 
@@ -315,7 +380,7 @@ class Producer:
         return Publish(self._path_of(connection), self.producer, prepared, fan_out)
 
     def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> Accept | Publish:
-        """The order that does a dead delivery's work with another payload; an event is for its destination alone."""
+        """Build the write that replaces a dead letter with a corrected payload, for the same destination only."""
         key = ("redrive", "corrected", view.id)
         if view.event_type is None:
             spec = JobSpec(view.handler, payload, key, view.tenant, view.scope, view.destination, policy=policy)
@@ -327,7 +392,7 @@ class Producer:
         only = [each._replace(destination=view.destination) for each in order.events]
         return replace(order, path=ENGINES_PATH, events=only)
 
-    # Both: hand it to the ledger.
+    # Writing to the ledger.
 
     def _take(self, order: Order[T], connection: Any) -> T:
         begun = time.time_ns()

@@ -1,4 +1,4 @@
-"""Calls that were refused before they reached the ledger, counted until a later write takes the counts there."""
+"""In-memory counts of rejected calls, flushed to the ledger with a later write."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ T = TypeVar("T")
 
 
 class Rejections:
-    """The counts, by the error's code. Safe from any thread."""
+    """Thread-safe counts of rejected calls, by error code."""
 
     def __init__(self) -> None:
         self._counts: dict[str, int] = {}
@@ -23,7 +23,7 @@ class Rejections:
         return bool(self._counts)
 
     def count_error(self, check: Callable[[], T]) -> T:
-        """What ``check`` returns; an error that it raises is counted."""
+        """Call ``check`` and return its result, counting any redrive error that it raises."""
         try:
             return check()
         except RedriveError as exc:
@@ -31,8 +31,9 @@ class Rejections:
             raise
 
     def count_refusal(self, results: T) -> T:
-        """The ledger's answers, unchanged. A refusal among them is counted here, since the caller may roll back the
-        transaction that it was counted in.
+        """Count a queue depth rejection and return ``results`` unchanged.
+
+        It is counted in memory because the caller may roll back the transaction.
         """
         if any(result.refusal is not None for result in results):  # type: ignore[attr-defined]
             self._add({TooMuchWaiting.code: 1})
@@ -40,15 +41,15 @@ class Rejections:
 
     @contextlib.contextmanager
     def handed_over(self) -> Iterator[Mapping[str, int]]:
-        """The counts, for a write of our own that takes them to the ledger. If the block raises, they are kept.
+        """Yield and reset the counts for writing to the ledger. They are restored if the block raises.
 
-        A caller's transaction takes none: it may be rolled back later, and the counts with it.
+        Do not use this with a caller's transaction, where a rollback would lose them.
         """
         with self._lock:
             counts, self._counts = self._counts, {}
         try:
             yield counts
-        except Exception:  # not a cancelled wait: the write goes on without it
+        except Exception:  # excludes cancellation, after which the write still completes
             self._add(counts)
             raise
 

@@ -1,4 +1,4 @@
-"""What callers get back when they enqueue or publish, and the errors that say why nothing was accepted."""
+"""Return values and errors of enqueuing and publishing."""
 
 from __future__ import annotations
 
@@ -13,7 +13,12 @@ from redrive.ledger.limits.admission import too_much
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """What became of an enqueue. ``created`` is False when the same work was already there."""
+    """The result of enqueuing a job.
+
+    Attributes:
+        delivery_id: The job's ``dlv_`` ID.
+        created: False if a job with the same idempotency key already existed.
+    """
 
     delivery_id: str
     created: bool
@@ -21,7 +26,13 @@ class Job:
 
 @dataclass(frozen=True, slots=True)
 class Publication:
-    """What became of a publish: the event, and the deliveries frozen at its first publish."""
+    """The result of publishing an event.
+
+    Attributes:
+        event_id: The event's ``evt_`` ID.
+        created: False if the event had already been published.
+        deliveries: One ``dlv_`` ID per destination that was subscribed when the event was first published.
+    """
 
     event_id: str
     created: bool
@@ -29,7 +40,7 @@ class Publication:
 
 
 def jobs_of(items: Sequence[NewDelivery], results: Sequence[Enqueued]) -> list[Job]:
-    """What the ledger answered, for the caller. Raises the :class:`Conflict` or :class:`TooMuchWaiting` in it."""
+    """Convert ledger results to jobs, or raise :class:`Conflict` or :class:`TooMuchWaiting`."""
     conflicts = [item for item, result in zip(items, results, strict=True) if result.decided is Decided.CONFLICT]
     if conflicts:
         first = conflicts[0]
@@ -44,7 +55,7 @@ def jobs_of(items: Sequence[NewDelivery], results: Sequence[Enqueued]) -> list[J
 
 
 def publications_of(events: Sequence[NewEvent], results: Sequence[Published]) -> list[Publication]:
-    """As :func:`jobs_of`, for events."""
+    """Convert ledger results to publications, or raise :class:`Conflict` or :class:`TooMuchWaiting`."""
     for result, event in zip(results, events, strict=True):
         if result.decided is Decided.CONFLICT:
             raise Conflict(
