@@ -1,5 +1,4 @@
-"""Cleanup sweeps: old rows of an application's own tables are deleted, as retention policies say, and held ones stay.
+"""Cleanup sweeps: delete expired rows from an application's tables, except rows under a legal hold.
 
-Whether a row goes is decided in four files: `policy` says where holds are, `holds` and `rows` make conditions of that,
-and `batch` deletes by them.
+To see how a row is chosen, read `policy` (the options), `holds` and `rows` (the SQL), and `batch` (the transaction).
 """

@@ -1,4 +1,4 @@
-"""The database's query plan for a statement."""
+"""Query plans for SQLAlchemy statements."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from sqlalchemy.ext.compiler import compiles
 
 
 class _Explained(sa.Executable, sa.ClauseElement):
-    """A statement that is not run, but planned."""
+    """A statement wrapped in EXPLAIN."""
 
     inherit_cache = False
 
@@ -25,5 +25,5 @@ def _explained(element: _Explained, compiler: Any, **options: Any) -> str:
 
 
 def explain(db: Connection, statement: sa.Executable, parameters: dict[str, Any]) -> list[str]:
-    """The lines of its query plan."""
+    """Return the lines of a statement's query plan without running it."""
     return [str(row[-1]) for row in db.execute(_Explained(statement), parameters).all()]

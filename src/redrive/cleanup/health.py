@@ -1,4 +1,4 @@
-"""Whether a sweep has to wait, by its policy's ``health``."""
+"""Database health checks that postpone a sweep."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from redrive.ledger.times import span
 
 
 def worry(db: Connection, policy: RetentionPolicy) -> str | None:
-    """The first thing that is wrong by the policy's ``health``, for people; None if nothing is."""
+    """Describe the first failing check of the policy's ``health`` option, or return None if all pass."""
     health = policy.health
     if health.query is not None and db.scalar(sa.text(health.query)):
         return "the policy's own query says so"

@@ -1,8 +1,7 @@
-"""The ledger's own retention, as operators see sweeps.
+"""Present ledger retention runs as sweeps in lists and reports.
 
-Its runs have no partitions: a partition is a delivery, and deliveries are what it deletes. So a swept database has
-nothing of them. Each run that deleted anything is an entry of the audit, which
-:mod:`redrive.ledger.maintenance.purge` writes.
+These runs delete deliveries, so they have no partitions, which are deliveries themselves. Their only record is the
+audit entry that :mod:`redrive.ledger.maintenance.purge` writes for each run that deleted anything.
 """
 
 from __future__ import annotations
@@ -30,12 +29,12 @@ from redrive.ledger.tables.retention import ENDED, SHORTEST, RetentionRules
 
 
 def is_one(sweep: str) -> bool:
-    """Whether a sweep is a run of the ledger's own retention."""
+    """Return whether a sweep ID names a ledger retention run."""
     return sweep.startswith(f"{OWN_RETENTION}:")
 
 
 def policy(ledger: Ledger) -> RetentionPolicy:
-    """What reports show as its policy. ``keep_us`` is the shortest time that its last run kept anything."""
+    """Build a policy for display in reports. ``keep_us`` is the shortest retention period of the last run."""
     rules = [RetentionRules.parse(_run_facts(entry)["rules"]) for entry in _entries(ledger, limit=1)]
     kept = (rules[0].shortest if rules else None) or SHORTEST
     return RetentionPolicy(
@@ -44,7 +43,7 @@ def policy(ledger: Ledger) -> RetentionPolicy:
 
 
 def latest(ledger: Ledger, limit: int, seen: tuple[int, str] | None = None) -> list[SweepView]:
-    """Runs that took anything, the latest first; those before the due time and the ID that were ``seen``."""
+    """Return the runs that deleted anything, newest first. ``seen`` is the previous page's last due time and ID."""
     until = None
     if seen is not None:
         until = seen[0] + (SECOND if f"{OWN_RETENTION}:{instant(seen[0])}" < seen[1] else 0)
@@ -52,12 +51,12 @@ def latest(ledger: Ledger, limit: int, seen: tuple[int, str] | None = None) -> l
 
 
 def show(ledger: Ledger, sweep: str) -> SweepView:
-    """One run. Raises :class:`NotFound`."""
+    """Return one run. Raises :class:`NotFound`."""
     return _view(_entry(ledger, sweep))
 
 
 def ends(ledger: Ledger, sweep: str) -> Iterator[TenantView]:
-    """What a run took and what it left, by how deliveries had ended."""
+    """Yield a run's counts of deleted and retained deliveries for each final state."""
     facts = _run_facts(_entry(ledger, sweep))
     for end in ENDED:
         deleted, held = facts[end.label], facts["held"] if end is Disposition.DEAD else 0
@@ -67,7 +66,7 @@ def ends(ledger: Ledger, sweep: str) -> Iterator[TenantView]:
 
 
 def _entry(ledger: Ledger, sweep: str) -> AuditEntry:
-    """The entry of a run, which is named after the second in which it ended."""
+    """Find a run's audit entry. The run's ID contains the second in which it ended."""
     try:
         ended_at = utc_us(datetime.fromisoformat(sweep.partition(":")[2]))
     except ValueError:
@@ -79,13 +78,13 @@ def _entry(ledger: Ledger, sweep: str) -> AuditEntry:
 
 
 def _entries(ledger: Ledger, *, limit: int, since: int | None = None, until: int | None = None) -> Sequence[AuditEntry]:
-    """Those of a time, the latest first."""
+    """Return the purge audit entries in a time range, newest first."""
     chosen = AuditFilter(action=PURGED, target="ledger", since=since, until=until)
     return ledger.read_sync(lambda tx: search_audit(tx, chosen, None, min(limit, MAX_PAGE))).items
 
 
 def _run_facts(entry: AuditEntry) -> dict[str, Any]:
-    """What a run did, by its entry. Those of release 0.3.0 lack what was held, and how long it took."""
+    """Parse a run's audit entry. Entries written by 0.3.0 have no held count or duration."""
     return {"held": 0, "duration_us": 0, **json.loads(entry.after or "{}")}
 
 

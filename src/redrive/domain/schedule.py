@@ -1,8 +1,7 @@
-"""Schedules: which due times run, and which do not, and why. Pure; times are microseconds UTC.
+"""Rules for running or skipping a schedule's due times. Times are microseconds since the Unix epoch.
 
-Each due time is decided once, in order. With ``buffer_one``, one that comes while the previous run goes on may stay
-undecided until that run ends. It then counts as missed, like those that came while no worker ran, and ``catch_up``
-decides.
+Each due time is decided once, in order. With ``buffer_one``, a due time can stay undecided until the previous run
+ends. It then counts as missed, as it would after an outage, and ``catch_up`` applies.
 """
 
 from __future__ import annotations
@@ -19,56 +18,56 @@ from redrive.domain.timing import Timing
 from redrive.domain.units import DAY, MINUTE, SECOND
 
 ON_TIME: Final = MINUTE
-"""How late a due time may run where missed ones are skipped: a deploy takes that long."""
+"""How late a run may start with ``catch_up="skip"``. This allows for a deployment."""
 
 LONGEST_WAIT: Final = DAY
-"""A due time that has waited for longer than that for the run before is trouble: by then the default window is over."""
+"""How long a schedule may wait for its previous run before it is reported as late. Equals the default window."""
 
 
 class CatchUp(enum.StrEnum):
-    """What becomes of due times that were missed."""
+    """How a schedule handles missed due times."""
 
     LATEST = "latest"
-    """The last one runs; those before it are superseded by it."""
+    """Run only the most recent one."""
     ALL = "all"
-    """Each of them runs."""
+    """Run all of them."""
     SKIP = "skip"
-    """None of them runs."""
+    """Run none of them."""
 
 
 class Overlap(enum.StrEnum):
-    """What becomes of a due time that comes while the run before goes on."""
+    """How a schedule handles a due time while its previous run is unfinished."""
 
     BUFFER_ONE = "buffer_one"
-    """It waits for that run's end."""
+    """Wait for the previous run to end."""
     SKIP = "skip"
-    """It does not run."""
+    """Skip the new run."""
     ALLOW = "allow"
-    """It runs beside it."""
+    """Run both concurrently."""
 
 
 class DueDecision(enum.StrEnum):
-    """What was decided of one due time. Stored by its word."""
+    """The decision for one due time. The values are stored in the ledger."""
 
     RUN = "run"
-    """It has a delivery."""
+    """A delivery was enqueued."""
     REQUESTED = "requested"
-    """Somebody asked for it, and a worker will start it."""
+    """A run was requested manually and is waiting for a worker."""
     SUPERSEDED = "superseded"
-    """A later one that was due by then ran instead."""
+    """Skipped in favour of a later due time."""
     OUTSIDE_WINDOW = "outside_window"
-    """It was found too late to be caught up."""
+    """Skipped because it was older than the catch-up window."""
     OVERLAP_SKIPPED = "overlap_skipped"
-    """The run before had not ended."""
+    """Skipped because the previous run was unfinished."""
     PAUSED = "paused"
-    """The schedule was paused."""
+    """Skipped because the schedule was paused."""
     EDITED = "edited"
-    """The schedule was changed before anything was decided of this time, and an edit never runs the past."""
+    """Skipped because the schedule was changed or removed before this due time was processed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """What is due when, and what it runs. ``payload`` is what the handler gets beside ``due``."""
+    """A schedule's definition. The handler receives ``payload`` with the key ``due`` added."""
 
     name: str
     timing: Timing
@@ -77,14 +76,14 @@ class Schedule:
     tenant: str = "default"
     catch_up: CatchUp = CatchUp.LATEST
     window_us: int = DAY
-    """How long ago a due time may have been, to be caught up."""
+    """Maximum age of a missed due time that can still run."""
     overlap: Overlap = Overlap.BUFFER_ONE
     jitter_us: int = 0
-    """Runs are spread over so long after their due times, each always by the same amount."""
+    """Maximum delay added to a run. The delay is derived from the schedule's name and the due time."""
 
 
 def come(timing: Timing, after: int, now: int, limit: int) -> tuple[list[int], bool]:
-    """The first due times after ``after`` that have come by ``now``, and whether there are more than ``limit``."""
+    """Return up to ``limit`` due times in the range ``(after, now]``, and whether there are more."""
     due = list(islice(takewhile(lambda at: at <= now, timing.after(after)), limit + 1))
     return due[:limit], len(due) > limit
 
@@ -92,9 +91,9 @@ def come(timing: Timing, after: int, now: int, limit: int) -> tuple[list[int], b
 def decide_due_times(
     schedule: Schedule, due: Sequence[int], now: int, *, more: bool = False, paused: bool = False, busy: bool = False
 ) -> list[tuple[int, DueDecision]]:
-    """Decide the due times that have come, in order; those that are not in the result wait for the run before.
+    """Decide past due times in order. Those missing from the result must wait for the previous run.
 
-    ``more``: later ones have come, too. ``busy``: the run before has not ended.
+    ``more`` means that later times are also due. ``busy`` means that the previous run is unfinished.
     """
     window = ON_TIME if schedule.catch_up is CatchUp.SKIP else schedule.window_us
     decided: list[tuple[int, DueDecision]] = []
@@ -117,7 +116,7 @@ def decide_due_times(
 
 
 def starts_at(schedule: Schedule, due: int) -> int:
-    """The due time and its jitter, which ends before the next due time."""
+    """Return the due time plus jitter. The result is always before the next due time."""
     if not schedule.jitter_us:
         return due
     digest = hashlib.sha256(f"{schedule.name}:{instant(due)}".encode()).digest()
@@ -126,6 +125,6 @@ def starts_at(schedule: Schedule, due: int) -> int:
 
 
 def instant(us: int) -> str:
-    """A due time as it stands in keys and payloads: ``2026-08-21T02:00Z``, with seconds only where there are any."""
+    """Format a due time for keys and payloads, as in ``2026-08-21T02:00Z``. Seconds are omitted if zero."""
     moment = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=us)
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ" if us % (60 * SECOND) else "%Y-%m-%dT%H:%MZ")

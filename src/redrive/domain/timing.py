@@ -1,8 +1,8 @@
-"""When a schedule is due: by a cron expression in a time zone, or at an interval. Pure; times are microseconds UTC.
+"""Compute due times from a cron expression or an interval. Times are microseconds since the Unix epoch.
 
-A cron expression is read as Debian's cron reads it. With a fixed minute and hour it is due once on each of its days:
-where the clocks jump over its time, at the first minute after the jump; where they repeat it, the first time. Where the
-minute or the hour begins with ``*`` it follows real time: each minute that matches, repeated ones too.
+Clock changes follow Debian's cron. An expression with a fixed minute and hour is due once on each matching day: a
+skipped time runs in the first minute after the gap, and a repeated time runs at its first occurrence. If the minute or
+hour begins with ``*``, every matching minute that occurs is due, including repeated ones.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.errors import InvalidInput
 
 SHORTEST: Final = 10 * SECOND
-"""The shortest interval. Schedulers look every second or so, and what is due together runs once."""
+"""The minimum interval. Schedulers poll about once a second, and coalesce the due times found in one poll."""
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _TICK: Final = timedelta(microseconds=1)
 _ONE: Final = timedelta(days=1)
 _YEARS: Final = 50
-"""An expression that matches no day in so many years matches none: 29 February falls on each weekday within 40."""
+"""Number of years to search for a matching day. 29 February falls on every weekday within 40 years."""
 _LAST: Final = 0
-"""Stands for the last day of the month among its days."""
+"""Represents ``L`` (last in the month) in a set of days."""
 _SHORT: Final = {
     "@hourly": "0 * * * *",
     "@daily": "0 0 * * *",
@@ -53,11 +53,17 @@ _FIELDS: Final = (
 
 
 class Cron:
-    """A cron expression of five fields: minute, hour, day of the month, month, day of the week.
+    """A five-field cron expression: minute, hour, day of the month, month, day of the week.
 
-    Fields take lists, ranges, steps and English names; ``L`` is the last day of the month; 0 and 7 are Sunday. A day
-    must match both day fields if one of them begins with ``*``, else either. ``@daily`` and its like are known. Raises
-    :class:`~redrive.errors.InvalidInput`, also for an expression that is never due.
+    Fields accept lists, ranges, steps and English names. Both 0 and 7 mean Sunday. ``L`` is the last day of the month.
+    If either day field begins with ``*``, a day must match both fields. Otherwise it must match at least one.
+
+    Args:
+        text: The expression, or an alias such as ``@daily``.
+        zone: The time zone of the expression. Defaults to UTC.
+
+    Raises:
+        InvalidInput: The expression is malformed or matches no date.
     """
 
     __slots__ = ("_both", "_days", "_minutes", "_months", "_real_time", "_weekdays", "text", "zone")
@@ -84,19 +90,19 @@ class Cron:
         return self.text if self.zone is UTC else f"{self.text} {self.zone}"
 
     def after(self, us: int) -> Iterator[int]:
-        """Every due time after ``us``, in order, without end."""
+        """Yield the due times after ``us`` in order, indefinitely."""
         for day in self._dates(self.local(us).date()):
             for due in self._on(day):
                 if due > us:
                     yield due
-                    us = due  # the end of one day may be due for that day, and for the next
+                    us = due  # midnight can be due for both adjacent days; yield it once
 
     def local(self, us: int) -> datetime:
-        """An instant as its clocks show it."""
+        """Convert a time to the expression's time zone."""
         return (_EPOCH + us * _TICK).astimezone(self.zone)
 
     def _dates(self, day: date) -> Iterator[date]:
-        """The days that match, from ``day`` on."""
+        """Yield the matching days, starting at ``day``."""
         last = day.year + _YEARS
         while day.year <= last:
             if day.month not in self._months:
@@ -113,7 +119,7 @@ class Cron:
         return of_month and of_week if self._both else of_month or of_week
 
     def _on(self, day: date) -> Iterator[int]:
-        """The due times of one local day. Where its clocks change, every real minute of it is looked at."""
+        """Yield the due times of one local day. A day with a clock change is scanned minute by minute."""
         begin, end = self._midnight(day), self._midnight(day + _ONE)
         if end - begin == DAY:
             yield from (begin + minute * MINUTE for minute in self._minutes)
@@ -130,16 +136,16 @@ class Cron:
                     to_come.pop()
                 yield due
         if to_come and begin < end and not self._real_time:
-            yield end  # the clocks left out the rest of the day
+            yield end  # the clock change skipped the rest of the day
 
     def _midnight(self, day: date) -> int:
         return (datetime(day.year, day.month, day.day, tzinfo=self.zone) - _EPOCH) // _TICK
 
 
 class Every:
-    """An interval, counted from 1970 in UTC: ``15m`` is due at :00, :15, :30 and :45, whenever a worker starts.
+    """A fixed interval aligned to the Unix epoch: ``15m`` is due at :00, :15, :30 and :45.
 
-    Raises :class:`~redrive.errors.InvalidInput` unless it is whole seconds, and ten at least.
+    Raises :class:`~redrive.errors.InvalidInput` unless the interval is a whole number of seconds and at least 10.
     """
 
     __slots__ = ("us",)
@@ -154,7 +160,7 @@ class Every:
         return next(f"every {self.us // unit}{name}" for name, unit in units if self.us % unit == 0)
 
     def after(self, us: int) -> Iterator[int]:
-        """Every due time after ``us``, in order, without end."""
+        """Yield the due times after ``us`` in order, indefinitely."""
         return itertools.count(us - us % self.us + self.us, self.us)
 
 
@@ -162,7 +168,7 @@ Timing = Cron | Every
 
 
 def _values(text: str, field: _Field) -> frozenset[int]:
-    """What one field allows. Raises :class:`InvalidInput` that names it."""
+    """Parse one field into the values that it matches. Raises :class:`InvalidInput` naming the field."""
     found: set[int] = set()
     for term in text.split(","):
         if term == "L" and field.name == "day of the month":

@@ -1,1 +1,1 @@
-"""Schedules: what they are, who admits what is due, and what operators do with them."""
+"""Recurring jobs: schedule definitions, the scheduler and the operator API."""

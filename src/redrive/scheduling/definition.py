@@ -1,11 +1,11 @@
-"""Schedules as code and configuration files say them.
+"""Parse schedule definitions from code and configuration files.
 
 ::
 
     [schedules.report]
     cron = "0 2 * * *"
     timezone = "Europe/Berlin"
-    handler = "report"               # the schedule's own name if it is not given
+    handler = "report"               # defaults to the schedule's name
     payload = { format = "pdf" }
 """
 
@@ -31,7 +31,7 @@ OPTIONS: Final = (
 
 
 def parse_schedules(table: Mapping[str, Schedule] | Mapping[str, Any]) -> dict[str, Schedule]:
-    """The table ``schedules`` of a file, or what was made of it. Raises :class:`InvalidInput` that names the place."""
+    """Parse the ``schedules`` setting. Raises :class:`InvalidInput` naming the invalid entry."""
     found: dict[str, Schedule] = {}
     for name, values in table.items():
         if isinstance(values, Schedule):
@@ -66,7 +66,7 @@ def build(
     overlap: str = Overlap.BUFFER_ONE,
     jitter: Duration = 0,
 ) -> Schedule:
-    """One schedule. Raises :class:`InvalidInput`, also for a cron expression that is never due."""
+    """Validate options and build a schedule. Raises :class:`InvalidInput`, also if ``cron`` matches no date."""
     if (cron is None) == (every is None):
         raise InvalidInput("a schedule has either cron or every", param="cron", hint='as in cron="0 2 * * *"')
     if cron is None and timezone != "UTC":

@@ -1,10 +1,10 @@
-"""The scheduler: a background job of each worker, which makes deliveries of the due times that have come.
+"""The scheduler: a background task in every worker that enqueues a delivery for each due time.
 
-Any number of them may work on one ledger. What is decided of a due time is decided in one transaction, under a lock on
-its schedule: its row, and its delivery if it runs.
+Any number of schedulers can share a ledger. The decision for a due time and its delivery are written in one
+transaction, under a lock on the schedule.
 
-During a deploy workers may disagree on when a schedule is due. The youngest live worker is right: the others leave the
-schedule alone.
+During a deployment, workers may disagree about a schedule's timing. The newest live worker's definition wins, and
+workers with a different one ignore the schedule.
 """
 
 from __future__ import annotations
@@ -26,15 +26,15 @@ from redrive.ledger.tx import Tx
 
 _log = logging.getLogger("redrive.worker")
 LOOK_US: Final = 2_000_000
-"""The ledger is asked so often whether somebody wants a run, or a run has ended that was waited for."""
+"""Interval between polls for requested runs and for the end of a previous run."""
 CHUNK: Final = 1000
-"""Due times that are decided in one transaction."""
+"""Maximum number of due times processed in one transaction."""
 
 
 class Scheduler:
-    """Decides the due times of an application's schedules.
+    """Runs or skips the due times of an application's schedules.
 
-    ``deliver`` makes the delivery of a due time; ``worker`` is this worker's number.
+    ``deliver`` builds the delivery for a due time. ``worker`` returns this worker's number.
     """
 
     def __init__(
@@ -51,17 +51,20 @@ class Scheduler:
         self._look_at = 0
 
     def look(self) -> bool:
-        """:meth:`tick` at once, for a worker that is about to end; whether there was anything to decide."""
+        """Run :meth:`tick` immediately, before a worker exits. Returns whether any schedule had work."""
         self._look_at = 0
         try:
             self.tick(threading.Event())
         except Exception as exc:
             _log.error("scheduling failed: %s", exc)
-            return False  # it must not keep the worker
+            return False  # a scheduling failure must not prevent the worker from exiting
         return self._look_at == 0
 
     def tick(self, stop: threading.Event) -> None:
-        """Decide what has come. Blocks. What is wrong with one schedule keeps no other, and is raised at the end."""
+        """Process all schedules that are due. Blocks.
+
+        A failure in one schedule does not affect the others. The first error is raised at the end.
+        """
         now = self._ledger.estimate()
         if now < self._look_at:
             return
@@ -81,7 +84,7 @@ class Scheduler:
             raise failures[0]
 
     def _has_work(self, schedule: Schedule, standing: Standing | None, now: int) -> bool:
-        """Whether a transaction would change anything: most looks end here."""
+        """Return whether the schedule needs a write transaction. Most polls do not."""
         if standing is None or standing.timing != str(schedule.timing):
             return standing is None or not self._is_overruled(standing)
         free = not standing.busy or schedule.overlap is Overlap.ALLOW
@@ -90,15 +93,15 @@ class Scheduler:
         return (standing.requested and free) or self._stands_for(standing)
 
     def _stands_for(self, standing: Standing) -> bool:
-        """Whether the schedule's timing is to be known as this worker's: the youngest that lives has it."""
+        """Return whether this worker should take over the schedule from an older or stopped worker."""
         return standing.worker < self._worker() or not standing.live
 
     def _is_overruled(self, standing: Standing) -> bool:
-        """Whether a younger worker says when the schedule is due."""
+        """Return whether a newer worker defines the schedule's timing."""
         return standing.counts and standing.worker > self._worker()
 
     def _admit(self, schedule: Schedule, tx: Tx, now: int) -> bool:
-        """Decide the next due times that have come; whether there may be more of them."""
+        """Process one chunk of due times, and return whether more may remain."""
         standing = schedules.lock(tx, now, schedule.name)
         if standing is None:
             first = next(schedule.timing.after(now))
@@ -135,23 +138,23 @@ class Scheduler:
 
     @staticmethod
     def _pass_by(schedule: Schedule, standing: Standing, until: int, tx: Tx, now: int) -> None:
-        """Let nothing run that was due while the schedule was not in the application: it was taken out, and is back."""
+        """Skip the due times from a period in which the application ran without this schedule."""
         due, more = come(schedule.timing, standing.decided_at, until, CHUNK)
         schedules.record(tx, now, schedule.name, [(at, DueDecision.EDITED, None) for at in due])
         reached = due[-1] if more else until
         schedules.move(tx, standing._replace(decided_at=reached, next_at=next(schedule.timing.after(reached))))
 
     def _asked_for(self, schedule: Schedule, tx: Tx, *, busy: bool) -> list[int]:
-        """What somebody asked for and may begin: all of it, or one run at a time."""
+        """Return the requested runs that can start now: all if overlap is allowed, otherwise at most one."""
         if schedule.overlap is Overlap.ALLOW:
             return schedules.requested(tx, schedule.name, CHUNK)
         return [] if busy else schedules.requested(tx, schedule.name, 1)
 
     def _edit(self, schedule: Schedule, standing: Standing, tx: Tx, now: int) -> bool:
-        """Put this worker's timing in force, from now on. What the old one leaves undecided does not run."""
+        """Switch to this worker's timing, and skip the unprocessed due times of the old timing."""
         try:
             due, more = come(read_timing(standing.timing), standing.decided_at, now, CHUNK)
-        except InvalidInput as exc:  # of another release, or a time zone that this host does not know
+        except InvalidInput as exc:  # written by another release, or in a time zone unknown to this host
             due, more = [at for at in (standing.next_at,) if at <= now], False
             if due:
                 _log.warning("%s: of its old times only the first is on record: %s", schedule.name, exc.message)
@@ -159,7 +162,7 @@ class Scheduler:
         if more:
             standing = standing._replace(decided_at=due[-1])
         else:
-            since = max(now, standing.decided_at)  # the lock may have been waited for
+            since = max(now, standing.decided_at)  # another worker may have advanced it during the lock wait
             standing = standing._replace(
                 timing=str(schedule.timing),
                 handler=schedule.handler,

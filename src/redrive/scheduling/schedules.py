@@ -1,4 +1,4 @@
-"""What operators and external triggers ask of schedules, and do with them."""
+"""The operator API for inspecting, triggering and pausing schedules."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ from redrive.ledger.tables.schedules import Occurrence, Standing
 from redrive.ledger.tx import Tx
 
 MOST: Final = 1000
-"""Due times that one call asks for, or lists."""
+"""Maximum number of due times that one call can request or list."""
 _END: Final = 2**62
 
 
 @dataclass(frozen=True, slots=True)
 class OccurrenceView(Record):
-    """One due time of a schedule, and what became of it."""
+    """One due time of a schedule and its outcome. Times are microseconds since the Unix epoch."""
 
     schedule: str
     due_at: int
@@ -50,32 +50,32 @@ class OccurrenceView(Record):
     """``run``, ``requested``, ``superseded``, ``outside_window``, ``overlap_skipped``, ``paused`` or ``edited``."""
     decided_at: int
     actor: str | None
-    """Who asked for it, if somebody did."""
+    """The user who requested the run, or None if it was not requested manually."""
     delivery: str | None
     disposition: str | None
-    """Where its delivery stands. Both are None too where retention has taken it."""
+    """The delivery's state. Like ``delivery``, it is None if there was no run or ledger retention deleted it."""
 
 
 @dataclass(frozen=True, slots=True)
 class ScheduleView(Record):
-    """One schedule as it stands."""
+    """The current state of a schedule. Times are microseconds since the Unix epoch."""
 
     name: str
     timing: str
     handler: str
     next_at: int
-    """The first due time of which nothing is decided: in the past while it waits for the run before."""
+    """The next unprocessed due time. It is in the past while the schedule waits for its previous run."""
     running: bool
     live: bool
-    """Whether a live worker has it. Without one nothing runs."""
+    """Whether a running worker defines the schedule. If none does, the schedule does not run."""
     last: OccurrenceView | None
-    """The latest due time that ran."""
+    """The most recent due time that ran."""
     paused_at: int | None
     paused_by: str | None
     paused_why: str | None
 
     def trouble(self, now: int) -> str | None:
-        """What somebody should look at; None while all is well."""
+        """Describe the schedule's problem at time ``now``, or return None if it is healthy or paused."""
         if self.paused_at is not None:
             return None
         if self.running:
@@ -86,20 +86,22 @@ class ScheduleView(Record):
 
 
 class Schedules:
-    """The schedules of a ledger. ``known`` are those that this application has, begun by a worker or not.
+    """The schedules of a ledger, available as ``app.schedules``.
 
-    Methods block. They raise :class:`~redrive.errors.NotFound` for a schedule that nobody knows, and
-    :class:`~redrive.errors.Forbidden` for an actor who may not do it.
+    ``known`` holds this application's definitions, including those that no worker has registered yet.
+
+    All methods block. They raise :class:`~redrive.errors.NotFound` for an unknown schedule, and
+    :class:`~redrive.errors.Forbidden` if the actor lacks permission.
     """
 
     def __init__(self, ledger: Ledger, known: Mapping[str, Schedule]) -> None:
         self._ledger = ledger
         self._known = known
 
-    # Looking.
+    # Queries
 
     def list(self) -> Sequence[ScheduleView]:
-        """Every schedule, by name."""
+        """Return all schedules, sorted by name."""
         now = self._ledger.estimate()
 
         def query(tx: Tx) -> list[ScheduleView]:
@@ -111,21 +113,25 @@ class Schedules:
         return self._ledger.read_sync(query)
 
     def rules(self, name: str) -> Schedule | None:
-        """What this application says of a schedule; None where it has none of that name."""
+        """Return this application's definition of the named schedule, or None if it has none."""
         return self._known.get(name)
 
     def next(self, name: str, count: int = 10) -> Sequence[int]:
-        """The coming due times, in microseconds UTC."""
+        """Return upcoming due times, in microseconds since the Unix epoch.
+
+        Args:
+            name: The schedule's name.
+            count: Number of times to return. Defaults to 10 and is capped at 1,000.
+        """
         return list(islice(self.timing(name).after(self._ledger.estimate()), min(count, MOST)))
 
     def timing(self, name: str) -> Timing:
-        """When a schedule is due: as this application says, else as the ledger knows it."""
+        """Return the named schedule's timing from this application's definition, or else from the ledger."""
         if name in self._known:
             return self._known[name].timing
         return read_timing(self._on_ledger(name).timing)
 
     def _on_ledger(self, name: str) -> Standing:
-        """A schedule as the ledger knows it."""
         found = self._ledger.read_sync(lambda tx: schedules.every(tx, 0, name))
         if not found:
             raise _unknown(name)
@@ -134,8 +140,16 @@ class Schedules:
     def history(
         self, name: str, *, decision: str | None = None, limit: int = 100, before: int | None = None
     ) -> Sequence[OccurrenceView]:
-        """What became of due times, the latest first; of those alone that were decided so, if ``decision`` says one,
-        and that were due ``before`` a time.
+        """Return past due times and their outcomes, newest first.
+
+        Args:
+            name: The schedule's name.
+            decision: Include only due times with this decision, such as ``run`` or ``superseded``.
+            limit: Maximum number of results. Defaults to 100 and is capped at 1,000.
+            before: Include only due times before this time, in microseconds since the Unix epoch.
+
+        Raises:
+            InvalidInput: ``decision`` is not a known decision.
         """
         if decision is not None and decision not in list(DueDecision):
             raise InvalidInput(f"a decision is one of: {', '.join(DueDecision)}", param="decision")
@@ -144,15 +158,25 @@ class Schedules:
         found = self._ledger.read_sync(lambda tx: schedules.history(tx, name, end, only, min(limit, MOST)))
         return [_occurrence(name, one) for one in found]
 
-    # Doing.
+    # Actions
 
     def run(
         self, name: str, at: datetime | None = None, *, reason: str | None = None, actor: str = "library"
     ) -> OccurrenceView:
-        """Ask for one run, whatever the schedule's times are, and though it is paused; a worker starts it soon.
+        """Request one run, even if the schedule is paused. A worker starts it.
 
-        ``at`` is the due time that the run is for, to the second: however often it is asked for, and whether or not it
-        is one of the schedule's own, it runs once. Without ``at`` it is now.
+        Args:
+            name: The schedule's name.
+            at: The run's due time, timezone-aware and truncated to the second. Defaults to now. It need not match the
+                schedule's timing. Each due time runs once, so a call with ``at`` is idempotent.
+            reason: Explanation for the audit log.
+            actor: Name recorded in the audit log.
+
+        Returns:
+            The requested run, or the existing run for that time.
+
+        Raises:
+            InvalidInput: ``at`` is in the future.
         """
         self._permit(name, actor)
         given = None if at is None else utc_us(at)
@@ -172,9 +196,22 @@ class Schedules:
     def backfill(
         self, name: str, since: datetime, until: datetime, *, reason: str | None = None, actor: str = "library"
     ) -> int:
-        """Ask for a run of each due time from ``since`` to before ``until`` that has none; how many those are.
+        """Request a run for every past due time in a range that has not run.
 
-        They run one after the other, the oldest first, or at once if the schedule's runs may overlap.
+        The runs start one at a time, oldest first, or all at once if the schedule allows overlap.
+
+        Args:
+            name: The schedule's name.
+            since: Start of the range, inclusive and timezone-aware.
+            until: End of the range, exclusive and timezone-aware.
+            reason: Explanation for the audit log.
+            actor: Name recorded in the audit log.
+
+        Returns:
+            The number of runs requested.
+
+        Raises:
+            InvalidInput: The range contains more than 1,000 due times.
         """
         self._permit(name, actor)
         begin, end, timing = utc_us(since, "since"), utc_us(until, "until"), self.timing(name)
@@ -190,7 +227,16 @@ class Schedules:
         return self._ledger.transact_sync(operation)
 
     def pause(self, name: str, *, reason: str, actor: str = "library") -> ScheduleView:
-        """Let no due time run until somebody resumes. What is asked for with :meth:`run` runs all the same."""
+        """Pause a schedule and return its new state. Runs requested with :meth:`run` still start.
+
+        Args:
+            name: The schedule's name.
+            reason: Explanation for the audit log.
+            actor: Name recorded in the audit log.
+
+        Raises:
+            Conflict: The schedule is already paused.
+        """
         self._permit(name, actor, runs=False)
         check_reason(reason)
 
@@ -207,9 +253,18 @@ class Schedules:
         return self._ledger.transact_sync(operation)
 
     def resume(self, name: str, *, reason: str | None = None, actor: str = "library") -> ScheduleView:
-        """Let due times run again, from now on: those that came meanwhile do not, unless :meth:`backfill` asks.
+        """Resume a paused schedule and return its new state.
 
-        What had come before the pause, and waited for the run before or for a worker, runs as ``catch_up`` says.
+        Due times during the pause are skipped; use :meth:`backfill` to run them. Due times that were already waiting
+        when the pause began follow the schedule's ``catch_up`` setting.
+
+        Args:
+            name: The schedule's name.
+            reason: Explanation for the audit log.
+            actor: Name recorded in the audit log.
+
+        Raises:
+            NotFound: The schedule does not exist or is not paused.
         """
         self._permit(name, actor)
 
@@ -226,8 +281,9 @@ class Schedules:
         return self._ledger.transact_sync(operation)
 
     def _waited(self, tx: Tx, now: int, standing: Standing) -> Sequence[int]:
-        """The due times that are to run after a pause, since they had come before it and were not decided by then. What
-        was due while the application worked without the schedule is not.
+        """Return the due times that were waiting when the pause began and should run now.
+
+        Times at which the application ran without this schedule are excluded.
         """
         since = standing.paused_at or 0
         without = None if standing.live else schedules.left_out_until(tx, standing)
@@ -236,13 +292,15 @@ class Schedules:
         rules = self._known.get(standing.name) or Schedule(
             standing.name, read_timing(standing.timing), standing.handler
         )
-        # Who waits for whom, the scheduler sees to.
+        # The scheduler applies the overlap rule when it starts the runs.
         decided = decide_due_times(replace(rules, overlap=Overlap.ALLOW), due, now)
         return [at for at, how in decided if how is DueDecision.RUN]
 
     def _permit(self, name: str, actor: str, *, runs: bool = True) -> None:
-        """A tenant's schedule is for who may touch that tenant's work; another is for who may touch everybody's, and so
-        is one of cleanup sweeps, whichever tenant it says. What makes these run is for who may begin a sweep.
+        """Check that the actor may manage the schedule.
+
+        A tenant's schedule requires access to that tenant. Sweep schedules, and schedules that this application does
+        not define, require access to all tenants. With ``runs``, a sweep schedule also requires the admin role.
         """
         known = self._known.get(name)
         tenant = None if known is None or known.handler in SWEEPS else known.tenant
@@ -259,7 +317,7 @@ class Schedules:
         return asked
 
     def _lock(self, tx: Tx, now: int, name: str) -> Standing:
-        """The schedule's row, which it is given if no worker has done that yet."""
+        """Lock the schedule's row, creating it if no worker has registered the schedule yet."""
         standing = schedules.lock(tx, now, name)
         if standing is None:
             if name not in self._known:
@@ -270,7 +328,7 @@ class Schedules:
 
 
 def _pass_by(tx: Tx, now: int, standing: Standing) -> None:
-    """Decide what came under a pause, as far as no worker has."""
+    """Record all unprocessed due times as skipped by the pause."""
     timing, more = read_timing(standing.timing), True
     while more:
         due, more = come(timing, standing.decided_at, now, MOST)
@@ -281,7 +339,7 @@ def _pass_by(tx: Tx, now: int, standing: Standing) -> None:
 
 
 def _begun(schedule: Schedule, now: int) -> Standing:
-    """What a schedule is that nothing has come of yet."""
+    """Return the initial state of a new schedule."""
     first = next(schedule.timing.after(now))
     row = (schedule.name, str(schedule.timing), schedule.handler, 0, False, False, now, first)
     return Standing(*row, run_seq=None, busy=False, requested=False, paused_at=None, paused_by=None, paused_why=None)
