@@ -72,7 +72,7 @@ class Cron:
         fields = _SHORT.get(text.strip().lower(), text).upper().split()
         if len(fields) != len(_FIELDS):
             raise InvalidInput(
-                f"a cron expression has 5 fields, not {len(fields)}",
+                f"a cron expression must have 5 fields, not {len(fields)}",
                 param="cron",
                 hint='minute, hour, day of the month, month, day of the week: "30 2 * * MON-FRI" or @daily',
             )
@@ -152,7 +152,7 @@ class Every:
 
     def __init__(self, us: int) -> None:
         if us < SHORTEST or us % SECOND:
-            raise InvalidInput("every is whole seconds, and ten at least", param="every", hint='as in "15m"')
+            raise InvalidInput("every must be a whole number of seconds, at least 10", param="every", hint='for example "15m"')
         self.us = us
 
     def __str__(self) -> str:
@@ -176,7 +176,7 @@ def _values(text: str, field: _Field) -> frozenset[int]:
             continue
         match = _TERM.fullmatch(term)
         if match is None or (match[1] == "*" and match[2]):
-            raise _refused(field, f"{term!r} is not understood")
+            raise _refused(field, f"cannot parse {term!r}")
         first = field.low if match[1] == "*" else _number(match[1], field)
         last = field.high if match[1] == "*" or match[3] else first
         if match[2]:
@@ -185,7 +185,7 @@ def _values(text: str, field: _Field) -> frozenset[int]:
                 last = 7
         step = int(match[3] or 1)
         if first > last or not step:
-            raise _refused(field, f"{term!r} holds nothing")
+            raise _refused(field, f"{term!r} must have an ascending range and a step of at least 1")
         found.update(range(first, last + 1, step))
     return frozenset(found)
 
@@ -194,9 +194,9 @@ def _number(word: str, field: _Field) -> int:
     if word in field.words:
         return field.words.index(word) + (field.low if field.high == 12 else 0)
     if not word.isdecimal() or not field.low <= int(word[:9]) <= field.high:
-        raise _refused(field, f"{word!r} is not from {field.low} to {field.high}")
+        raise _refused(field, f"{word!r} must be between {field.low} and {field.high}")
     return int(word)
 
 
 def _refused(field: _Field, why: str) -> InvalidInput:
-    return InvalidInput(f"the {field.name} of the cron expression: {why}", param="cron")
+    return InvalidInput(f"invalid {field.name} in the cron expression: {why}", param="cron")

@@ -43,8 +43,8 @@ def parse_schedules(table: Mapping[str, Schedule] | Mapping[str, Any]) -> dict[s
         for option in values:
             if option not in OPTIONS:
                 near = difflib.get_close_matches(option, OPTIONS, 1)
-                hint = f"did you mean {near[0]}?" if near else f"there are: {', '.join(OPTIONS)}"
-                raise InvalidInput(f"{where}.{option} is not known", param="schedules", hint=hint)
+                hint = f"did you mean {near[0]}?" if near else f"valid options: {', '.join(OPTIONS)}"
+                raise InvalidInput(f"unknown option {where}.{option}", param="schedules", hint=hint)
         try:
             found[name] = build(name, **values)
         except InvalidInput as exc:
@@ -68,11 +68,11 @@ def build(
 ) -> Schedule:
     """Validate options and build a schedule. Raises :class:`InvalidInput`, also if ``cron`` matches no date."""
     if (cron is None) == (every is None):
-        raise InvalidInput("a schedule has either cron or every", param="cron", hint='as in cron="0 2 * * *"')
+        raise InvalidInput("a schedule requires either cron or every, but not both", param="cron", hint='for example cron="0 2 * * *"')
     if cron is None and timezone != "UTC":
-        raise InvalidInput("an interval has no time zone", param="timezone", hint="use cron for a local time")
+        raise InvalidInput("timezone cannot be combined with every", param="timezone", hint="use cron to run at a local time")
     if payload is not None and (not isinstance(payload, Mapping) or "due" in payload):
-        raise InvalidInput("the payload is an object without due, which is added to it", param="payload")
+        raise InvalidInput("payload must be an object without the reserved key 'due'", param="payload")
     timing = (
         Cron(_text(cron, "cron"), time_zone(_text(timezone, "timezone")))
         if every is None
@@ -94,7 +94,7 @@ def build(
 
 def _text(value: object, param: str) -> str:
     if not isinstance(value, str):
-        raise InvalidInput(f"{param} must be text, not {type(value).__name__}", param=param)
+        raise InvalidInput(f"{param} must be a string, not {type(value).__name__}", param=param)
     return value
 
 
@@ -102,4 +102,4 @@ def _word(words: type[Word], value: str, param: str) -> Word:
     try:
         return words(value)
     except ValueError:
-        raise InvalidInput(f"{param} is one of: {', '.join(words)}", param=param) from None
+        raise InvalidInput(f"{param} must be one of: {', '.join(words)}", param=param) from None

@@ -79,10 +79,10 @@ class ScheduleView(Record):
         if self.paused_at is not None:
             return None
         if self.running:
-            return "late: its last run has not ended" if self.next_at < now - LONGEST_WAIT else None
+            return "late: the previous run is unfinished" if self.next_at < now - LONGEST_WAIT else None
         if self.next_at < now - ON_TIME:
-            return "late" if self.live else "late: no worker has it"
-        return "its last run is dead" if self.last is not None and self.last.disposition == "dead" else None
+            return "late" if self.live else "late: no worker defines this schedule"
+        return "the last run is a dead letter" if self.last is not None and self.last.disposition == "dead" else None
 
 
 class Schedules:
@@ -152,7 +152,7 @@ class Schedules:
             InvalidInput: ``decision`` is not a known decision.
         """
         if decision is not None and decision not in list(DueDecision):
-            raise InvalidInput(f"a decision is one of: {', '.join(DueDecision)}", param="decision")
+            raise InvalidInput(f"decision must be one of: {', '.join(DueDecision)}", param="decision")
         self.timing(name)
         only, end = None if decision is None else DueDecision(decision), _END if before is None else before
         found = self._ledger.read_sync(lambda tx: schedules.history(tx, name, end, only, min(limit, MOST)))
@@ -185,7 +185,7 @@ class Schedules:
             due = (now if given is None else given) // SECOND * SECOND
             if due > now:
                 raise InvalidInput(
-                    f"{instant(due)} has not come yet", param="at", hint="a run is for a time that has come"
+                    f"{instant(due)} is in the future", param="at", hint="use a past time, or omit it to run now"
                 )
             self._ask(tx, now, name, [due], reason, actor)
             (found,) = schedules.history(tx, name, due + 1, None, 1)
@@ -220,7 +220,7 @@ class Schedules:
             due, more = come(timing, begin - 1, min(end - 1, now), MOST)
             if more:
                 raise InvalidInput(
-                    f"there are more than {MOST:,} due times in between", param="until", hint="ask in parts"
+                    f"the range contains more than {MOST:,} due times", param="until", hint="split the backfill into shorter ranges"
                 )
             return self._ask(tx, now, name, due, reason, actor)
 
@@ -244,7 +244,7 @@ class Schedules:
             standing = self._lock(tx, now, name)
             if standing.paused_at is not None:
                 raise Conflict(
-                    f"{name} is paused already, by {standing.paused_by}: {standing.paused_why}", param="name"
+                    f"{name} is already paused by {standing.paused_by}: {standing.paused_why}", param="name"
                 )
             schedules.pause(tx, name, now, check_label(actor, "actor"), reason)
             append_audit(tx, now, actor, "schedule.paused", f"schedule {name}", reason)
@@ -304,7 +304,7 @@ class Schedules:
         """
         known = self._known.get(name)
         tenant = None if known is None or known.handler in SWEEPS else known.tenant
-        permit(actor, Role.OPERATOR, "run and pause schedules", tenant)
+        permit(actor, Role.OPERATOR, "manage schedules", tenant)
         if runs:
             permit_work(actor, (known or self._on_ledger(name)).handler)
 
@@ -349,7 +349,7 @@ def _unknown(name: str) -> NotFound:
     return NotFound(
         f"there is no schedule {name!r}",
         param="name",
-        hint="a worker brings its schedules along; --app names the application that has it",
+        hint="check the name with redrive schedule list, or pass --app if no worker has registered the schedule yet",
     )
 
 
