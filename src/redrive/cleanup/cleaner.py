@@ -1,4 +1,4 @@
-"""The handler ``cleanup``: one attempt at a partition, batch by batch."""
+"""The ``cleanup`` handler, which processes one partition of a sweep in batches."""
 
 from __future__ import annotations
 
@@ -24,47 +24,48 @@ from redrive.ledger.queries import timeline
 from redrive.worker.context import Context
 
 LEAST: Final = 50
-"""Fewest rows in a batch, unless the policy says fewer or somebody is in its way."""
+"""The usual minimum batch size, so that fixed costs such as network latency do not shrink batches to one row."""
 FIRST: Final = 1000
-"""Rows in a batch as long as none was measured."""
+"""The size of a policy's first batch."""
 BATCH_S: Final = 0.25
-"""How long a batch is meant to take."""
+"""The target duration of a batch."""
 REST: Final = 0.02
-"""How long a worker rests between batches, as a part of what the last one took."""
+"""The pause between batches, as a fraction of the last batch's duration."""
 IN_THE_WAY: Final = 5
-"""How often in a row a batch may find others in its way, before the attempt ends."""
+"""Number of consecutive lock conflicts or timeouts after which the attempt fails."""
 LOOK_S: Final = 5.0
-"""How often the swept database's health is looked at."""
+"""Interval between health checks of the swept database."""
 WAIT: Final = "30s"
-"""How long all of a policy's work waits once something is wrong with its ``health``."""
+"""How long a failed health check postpones all of a policy's partitions."""
 _log = logging.getLogger("redrive.cleanup")
 
 
 class Refused(Permanent):
-    """The swept database refuses the deletion: another table refers to the rows, for example."""
+    """The rows cannot be deleted, for example because of a constraint."""
 
 
 class Hindered(Retry):
-    """Something is wrong with the swept database: a table or a trigger is missing, for example. Nothing went."""
+    """The batch was rolled back because of a problem in the swept database, such as a missing trigger."""
 
 
 class UnknownPolicy(Retry):
-    """The worker's application has no such retention policy."""
+    """The worker's application does not define the retention policy."""
 
 
 class UnknownSweep(Retry):
-    """The swept database does not know the sweep: it is another application's, or was restored from before."""
+    """The sweep is not in the swept database: it belongs to another application, or a backup was restored."""
 
 
 class Undone(Exception):
-    """No row has changed: a trigger of the application undoes what the batches do."""
+    """A full pass changed no rows, because one of the application's triggers reverts the changes."""
 
 
 def not_here(ledger: Ledger, context: Context, error: Retry, why: str) -> Retry:
-    """What to raise where the worker's application cannot do the work: another one that shares the ledger may.
+    """Return the exception that leaves a delivery to another application on the same ledger.
 
-    It is left to that one for about four hours, which costs no attempt. What nobody has done by then fails like
-    anything else, and ends as a dead letter with this ``error``.
+    For about four hours the delivery is postponed, which does not count as an attempt. After that it fails with
+    ``error``
+    and eventually becomes a dead letter.
     """
     _log.warning("%s: %s; another worker may do it", context.delivery_id, why)
     now = ledger.estimate()
@@ -75,7 +76,7 @@ def not_here(ledger: Ledger, context: Context, error: Retry, why: str) -> Retry:
 
 
 class Cleaner:
-    """Cleans partitions."""
+    """Runs partitions, and adapts each policy's batch size."""
 
     def __init__(self, policies: Mapping[str, RetentionPolicy], targets: Targets, ledger: Callable[[], Ledger]) -> None:
         self._policies = policies
@@ -86,7 +87,7 @@ class Cleaner:
         self._look_at: dict[str, float] = {}
 
     def clean(self, context: Context, job: Mapping[str, Any]) -> None:
-        """Take one partition to its end. Blocks."""
+        """Process one partition to completion. Blocks."""
         policy = self._policies.get(job["policy"])
         if policy is None:
             raise not_here(self._ledger(), context, UnknownPolicy(), f"this worker has no policy {job['policy']}")
@@ -113,7 +114,7 @@ class Cleaner:
 
     def _clean(self, context: Context, target: Target, policy: RetentionPolicy, sweep: str) -> Result:
         self._narrow(target, policy, sweep)
-        whole, chosen, deleted = False, 0, 0  # of this pass over the rows: whether it began with the first
+        whole, chosen, deleted = False, 0, 0  # for the current pass; whole: it began at the first row
         while True:
             if not context.holds_lease():
                 _log.warning("%s: its lease may be lost; another attempt goes on", context.delivery_id)
@@ -136,9 +137,9 @@ class Cleaner:
             time.sleep(REST * took)
 
     def _narrow(self, target: Target, policy: RetentionPolicy, sweep: str) -> None:
-        """Lower the sweep's cutoff if the policy keeps rows for longer by now. Workers with the old one follow it.
+        """Move the sweep's cutoff back if the retention period has been lengthened.
 
-        It is done once for each sweep and version of the policy.
+        The stored cutoff also binds workers that still have the old policy. Runs once per sweep and policy version.
         """
         done = (sweep, policy.version)
         if self._narrowed.get(policy.name) == done:
@@ -154,7 +155,7 @@ class Cleaner:
         self._narrowed[policy.name] = done
 
     def _look(self, context: Context, target: Target, policy: RetentionPolicy) -> None:
-        """Let all of the policy's work wait while its ``health`` says so."""
+        """Postpone the policy's partitions if a health check fails."""
         if policy.health == Health() or time.monotonic() < self._look_at.get(policy.name, 0):
             return
         with target.reading() as db:
@@ -166,11 +167,11 @@ class Cleaner:
         self._look_at[policy.name] = time.monotonic() + LOOK_S
 
     def _size(self, policy: RetentionPolicy) -> int:
-        """Rows of the next batch."""
+        """Return the size of the next batch."""
         return min(self._sizes.get(policy.name, FIRST), policy.batch)
 
     def _batch(self, context: Context, target: Target, policy: RetentionPolicy, sweep: str) -> Batch:
-        """One batch; a smaller one if somebody else was in the way."""
+        """Run one batch, retrying at half the size after a lock conflict or timeout."""
         rows = target.rows(policy)
         for tries in range(1, IN_THE_WAY + 1):
             size = self._size(policy)
@@ -191,14 +192,14 @@ class Cleaner:
         raise AssertionError("the last try raises")
 
     def _unknown(self, context: Context, target: Target, sweep: str) -> NoOp | Retry:
-        """What to raise for a delivery that has no partition."""
+        """Return the exception for a delivery that has no partition."""
         with target.reading() as db:
             if db.execute(sa.select(SWEEP.c.sweep).where(SWEEP.c.sweep == sweep)).first() is None:
                 return not_here(self._ledger(), context, UnknownSweep(), f"the swept database does not know {sweep}")
         return NoOp("the sweep was cancelled and resumed, and another delivery has this partition")
 
     def _note(self, target: Target, context: Context, problem: str) -> None:
-        """Put on record what keeps a partition from being done, if the database takes it."""
+        """Record the partition's problem for the sweep report, ignoring database errors."""
         mine = sa.update(PARTITION).where(PARTITION.c.delivery == context.delivery_id)
         with contextlib.suppress(sa.exc.DBAPIError), target.writing() as db:
             db.execute(mine.values(problem=problem))

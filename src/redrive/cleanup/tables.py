@@ -1,9 +1,9 @@
-"""redrive's own tables in a swept database, and the guard.
+"""redrive's tables in a swept database, and the guard lock.
 
-The tables have what sweeps were allowed to do, and what they did. They are there, and not on the ledger, because they
-change in the transaction that deletes. Times are microseconds UTC.
+The tables record what each sweep was authorised to delete and what it deleted. They are in the swept database so that
+they commit together with the deletions. Times are microseconds since the Unix epoch.
 
-By the guard, who places a hold on a tenant's rows and who deletes them wait for each other.
+The guard is a per-tenant lock that serialises placing a legal hold with deleting rows.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ from redrive.ledger.statements import read
 from redrive.ledger.tx import Dialect
 
 _INSTALLING: Final = 0x72656472_73776565
-"""The advisory lock under which the tables are made: `IF NOT EXISTS` alone fails where two do it at once."""
+"""The advisory lock for installation. Concurrent `CREATE ... IF NOT EXISTS` statements can fail without it."""
 EVERY_TENANT: Final = ""
-"""Stands in the guard for cases that are about every tenant."""
+"""The guard's tenant name for holds that apply to all tenants."""
 _ours: Final = MetaData()
 
 
@@ -42,9 +42,9 @@ HOLD_CHANGE: Final = Table(
     _column("changes", BigInteger),
     Index("redrive_hold_change_tenant", "tenant", "changes"),
 )
-"""How often holds on a tenant's rows were placed or changed. Triggers count it; a receipt has what its batch read.
+"""Counts inserts and updates of each tenant's holds. A receipt records the count that its batch saw.
 
-Triggers only add rows. If they changed one, a transaction that places a hold could fail because another one does, too.
+The triggers only insert rows. Updating a counter could cause serialization failures between concurrent holds.
 """
 
 SWEEP: Final = Table(
@@ -57,17 +57,17 @@ SWEEP: Final = Table(
     _column("due_at", BigInteger),
     _column("admitted_cutoff_at", BigInteger),
     _column("cutoff_at", BigInteger),  # only ever lowered
-    _column("secret", Text),  # of the receipts' digests
+    _column("secret", Text),  # HMAC key for receipts
     _column("began_at", BigInteger),
-    Column("listed", JSON(none_as_null=True)),  # how far partitions are listed: a tenant, and a place among its rows
+    Column("listed", JSON(none_as_null=True)),  # listing progress: a tenant and a position in its rows
     _column("partitions", Integer),
-    _column("queued", Integer),  # of these, how many are on the ledger
+    _column("queued", Integer),  # partitions enqueued on the ledger
     Column("admitted_at", BigInteger),
     Column("cancelled_at", BigInteger),
     Column("cancelled_by", Text),
     Column("cancelled_why", Text),
 )
-"""What was authorised: rows of this policy, older than that."""
+"""One row per sweep, with the policy and cutoff that were authorised."""
 
 PARTITION: Final = Table(
     "redrive_partition",
@@ -75,7 +75,7 @@ PARTITION: Final = Table(
     Column("delivery", Text, primary_key=True),
     _column("sweep", Text),
     _column("number", Integer),
-    _column("round", Integer),  # raised when a cancelled sweep is resumed: its deliveries had ended
+    _column("round", Integer),  # incremented on resume, which needs a new delivery
     _column("tenant", Text),
     _column("bounds", JSON),
     _column("fence", BigInteger),
@@ -90,13 +90,13 @@ PARTITION: Final = Table(
     Column("problem", Text),
     Column("began_at", BigInteger),
     Column("ended_at", BigInteger),
-    Column("differs_at", BigInteger),  # since when workers have had a policy about something else
-    Column("took_us", BigInteger),  # its batches, without the time between them
-    Column("policy_version", Text),  # by which its last batch went
-    Column("hold_version", BigInteger),  # that its last batch saw
+    Column("differs_at", BigInteger),  # when a worker first had an incompatible policy
+    Column("took_us", BigInteger),  # time in batches, excluding pauses
+    Column("policy_version", Text),  # used by the last batch
+    Column("hold_version", BigInteger),  # seen by the last batch
     UniqueConstraint("sweep", "number"),
 )
-"""One delivery's part of a sweep. Once ``result`` is set, it is done: whoever attempts it again does nothing."""
+"""One delivery's share of a sweep. Once ``result`` is set, further attempts do nothing."""
 
 RECEIPT: Final = Table(
     "redrive_receipt",
@@ -110,21 +110,21 @@ RECEIPT: Final = Table(
     _column("cutoff_at", BigInteger),
     _column("deleted", Integer),
     _column("children", Integer),
-    _column("ids", Text),  # the HMAC-SHA-256 of their sorted keys, by the sweep's secret
-    _column("digest", Text),  # of all this and of the receipt before
+    _column("ids", Text),  # HMAC-SHA-256 of the sorted keys, keyed by the sweep's secret
+    _column("digest", Text),  # covers this receipt and the previous digest
 )
-"""What one batch deleted."""
+"""One row per batch that deleted anything."""
 
 
 @cache
 def statement(name: str, dialect: Dialect = "postgres") -> sa.TextClause:
-    """One of the statements in ``sql/``. In place of ``{lacking}`` it has the text of that name."""
+    """Load a statement from ``sql/``, expanding ``{lacking}`` to the fragment of that name."""
     texts = read(files("redrive.cleanup") / "sql", dialect)
     return sa.text(texts[name].replace("{lacking}", texts.get("lacking", "")))
 
 
 def install(db: Connection, holds: Iterable[Holds]) -> None:
-    """Make what is missing: tables, columns, and the triggers by which holds are counted and wait for batches."""
+    """Create any missing tables, columns and guard triggers."""
     dialect = dialect_of(db)
     if dialect == "postgres":
         db.execute(sa.select(sa.func.pg_advisory_xact_lock(_INSTALLING)))
@@ -142,19 +142,19 @@ def install(db: Connection, holds: Iterable[Holds]) -> None:
 
 
 def own_time(db: Connection) -> int:
-    """The database's own clock, in microseconds UTC."""
+    """Return the swept database's current time, in microseconds since the Unix epoch."""
     return int(db.execute(statement("own_time", dialect_of(db))).scalar_one())
 
 
 def check_holds(db: Connection, holds: Holds) -> None:
-    """Raises :class:`ConfigError` for a view: who writes to the tables behind it would not wait for batches."""
+    """Raise :class:`ConfigError` if the hold table is a view: writes to its base tables would bypass the guard."""
     schema, table = split_name(holds.table)
     if table in sa.inspect(db).get_view_names(schema):
         raise ConfigError(f"{holds.table} is a view", param="holds", hint="name the table that holds are written to")
 
 
 def _count(db: Connection, holds: Holds) -> None:
-    """Begin each tenant's count with the holds that are there already."""
+    """Initialise each tenant's hold version from its existing holds."""
     schema, table = split_name(holds.table)
     named = sa.table(quoted_name(table, True), schema=schema)
     of = sa.literal(EVERY_TENANT) if holds.tenant is None else sa.column(quoted_name(holds.tenant, True))
@@ -165,25 +165,25 @@ def _count(db: Connection, holds: Holds) -> None:
 
 
 def dialect_of(db: Connection) -> Dialect:
-    """Which dialect of the statements a database takes."""
+    """Return the connection's SQL dialect."""
     return "postgres" if db.dialect.name == "postgresql" else "sqlite"
 
 
 def _trigger_parameters(holds: Holds, dialect: Dialect) -> dict[str, str | None]:
-    """What the statements about triggers take: the table of holds, and its column with the tenant."""
+    """Return the parameters of the trigger statements: the hold table and its tenant column."""
     table = quoted(holds.table) if dialect == "postgres" else split_name(holds.table)[1]
     return {"holds": table, "column": holds.tenant}
 
 
 def _missing(db: Connection) -> list[tuple[Table, Column[Any]]]:
-    """The columns that redrive's tables lack, if an older release has made them."""
+    """Return the columns missing from redrive's tables, for example after an upgrade."""
     found = sa.inspect(db).get_multi_columns(filter_names=[table.name for table in _ours.sorted_tables])
     there = {(table, column["name"]) for (_, table), columns in found.items() for column in columns}
     return [(table, one) for table in _ours.sorted_tables for one in table.c if (table.name, one.name) not in there]
 
 
 def add_partitions(db: Connection, rows: list[dict[str, Any]]) -> None:
-    """List partitions. PostgreSQL is sent one statement for all: its driver would send one for each."""
+    """Insert partitions. PostgreSQL gets a single statement, because its driver would send one per row."""
     if db.dialect.name == "postgresql":
         db.execute(statement("add_partitions"), {"rows": json.dumps(rows)})
     else:
@@ -191,17 +191,16 @@ def add_partitions(db: Connection, rows: list[dict[str, Any]]) -> None:
 
 
 def check_installed(db: Connection) -> None:
-    """Raises :class:`ConfigError` unless the tables are there, as this release has them."""
+    """Raise :class:`ConfigError` unless redrive's tables are installed and up to date."""
     for table, column in _missing(db)[:1]:
         what = f"table {table.name}" if column is next(iter(table.c)) else f"column {table.name}.{column.name}"
         raise ConfigError(f"the swept database has no {what}", param="cleanup", hint="run: redrive retention install")
 
 
 def share_guard(db: Connection, sweep: str, tenant: str) -> None:
-    """Wait for all who place a hold on the tenant's rows or cancel the sweep. Others then wait for this transaction.
+    """Wait for uncommitted holds on the tenant and cancellations of the sweep, and block new ones until commit.
 
-    It must come before the statement that looks for holds, which then sees all there are. SQLite needs no guard: a
-    transaction that writes is alone.
+    Call this before reading holds, so that the read sees all of them. SQLite has a single writer and needs no guard.
     """
     if db.dialect.name == "postgresql":
         names = [f"redrive tenant {EVERY_TENANT}", f"redrive tenant {tenant}", f"redrive sweep {sweep}"]
@@ -209,12 +208,12 @@ def share_guard(db: Connection, sweep: str, tenant: str) -> None:
 
 
 def stop_batches(db: Connection, sweep: str) -> None:
-    """Wait for the sweep's batches, and let none begin until the end of this transaction."""
+    """Wait for the sweep's running batches, and block new ones until this transaction ends."""
     _alone(db, f"redrive sweep {sweep}")
 
 
 def admit_alone(db: Connection, sweep: str) -> None:
-    """Let nobody else admit partitions of the sweep until the end of this transaction."""
+    """Block other transactions from adding partitions to the sweep until this one ends."""
     _alone(db, f"redrive admission {sweep}")
 
 
@@ -224,9 +223,9 @@ def _alone(db: Connection, name: str) -> None:
 
 
 def hold_version(db: Connection, holds: Holds | None, tenant: str) -> int | None:
-    """A number that rises whenever a hold on the tenant's rows is placed or changed. None: nothing counts it.
+    """Return a counter of changes to the tenant's holds, or None if no trigger counts them.
 
-    Raises :class:`ConfigError` if on PostgreSQL placing a hold does not wait for batches: then nothing may be deleted.
+    Raises :class:`ConfigError` if the guard triggers are missing on PostgreSQL, where deleting would then be unsafe.
     """
     if holds is None:
         return None

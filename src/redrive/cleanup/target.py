@@ -1,4 +1,4 @@
-"""The databases that are swept: connections to them, and their transactions."""
+"""Connections and transactions for swept databases."""
 
 from __future__ import annotations
 
@@ -23,20 +23,20 @@ from redrive.ledger.opening import begin_anew, is_postgres, same
 from redrive.process import fork
 
 PATIENT_MS: Final = 30_000
-"""Longest wait for a lock of transactions that wait for batches, and keep no rows locked meanwhile."""
+"""Lock timeout for transactions that wait for running batches while holding no row locks."""
 IDLE_MS: Final = 10_000
-"""Longest that a transaction may do nothing while others may wait for it: its worker may have stopped in the middle."""
+"""Idle timeout for transactions that can block others, in case their worker freezes."""
 LONG_MS: Final = 600_000
-"""The same, and the longest that a statement may take, where nobody waits: while reading, and while a sweep begins."""
+"""Idle and statement timeout for transactions that do not block others: reads, and starting a sweep."""
 KNOWN_S: Final = 60.0
-"""How long a worker relies on the columns and foreign keys that it has read."""
+"""How long a worker caches reflected columns and foreign keys."""
 LEAVES: Final = 0.5
-"""How long a SQLite file is left to others after a transaction, as a part of what that took."""
+"""The pause for other SQLite writers after a transaction, as a fraction of its duration."""
 _READS: Final = "redrive_reads"
 
 
 class SweptDatabaseError(RedriveError):
-    """The swept database cannot be reached, or does not allow what it was asked for."""
+    """The swept database is unreachable or rejected a statement."""
 
     code = "swept_database"
     http_status = 503
@@ -44,7 +44,7 @@ class SweptDatabaseError(RedriveError):
 
 @contextmanager
 def explained() -> Iterator[None]:
-    """Turns errors of the swept database into one that tells people what is wrong."""
+    """Convert driver errors to :class:`SweptDatabaseError`."""
     try:
         yield
     except sa.exc.DBAPIError as exc:
@@ -56,9 +56,9 @@ def explained() -> Iterator[None]:
 
 
 class Turn:
-    """One writer of a SQLite file at a time, and after it a while for others.
+    """Serialises writes to a SQLite file, and pauses after each one.
 
-    SQLite has no queue: who waits for the file looks again and again, up to 100 ms apart, and might never find it free.
+    SQLite does not queue writers. They poll at intervals of up to 100 ms, and could starve without the pause.
     """
 
     def __init__(self) -> None:
@@ -75,7 +75,7 @@ class Turn:
 
 
 class Target:
-    """One database. Usable from any thread."""
+    """One swept database. Thread-safe."""
 
     def __init__(self, url: str, ledger: str) -> None:
         self._engine = _postgres(url) if is_postgres(url) else _sqlite(url, of_ledger=_is_file_of(url, ledger))
@@ -103,16 +103,16 @@ class Target:
     def writing(
         self, *, lock_ms: int = LOCK_MS, statement_ms: int = STATEMENT_MS, idle_ms: int = IDLE_MS
     ) -> Iterator[Connection]:
-        """A transaction that gives up rather than keep others waiting."""
+        """Open a write transaction, with timeouts that limit how long it blocks others."""
         with self._turn, self._engine.connect() as db:
             self._set_up(db, lock_ms, statement_ms + lock_ms, idle_ms)
             yield db
             db.commit()
 
     def altering(self, alter: Callable[[Connection], object]) -> None:
-        """Call ``alter`` in a transaction that changes tables which others use.
+        """Call ``alter`` in a transaction that changes the definition of live tables.
 
-        It waits for these briefly, and several times: who comes to such a table meanwhile waits behind it.
+        It retries with a short lock timeout, because other queries on a table queue behind waiting DDL.
         """
         patient_until = time.monotonic() + PATIENT_MS / 1000
         while True:
@@ -127,9 +127,9 @@ class Target:
 
     @contextmanager
     def reading(self, *, statement_ms: int = 0, snapshot: bool = False) -> Iterator[Connection]:
-        """A transaction that changes nothing, and keeps nobody waiting.
+        """Open a read transaction that does not block writers.
 
-        With ``snapshot`` all that it reads is of one moment. PostgreSQL cleans up no dead rows meanwhile.
+        With ``snapshot``, all statements see the same snapshot, which holds back vacuum on PostgreSQL.
         """
         with self._engine.connect().execution_options(**{_READS: True}) as db:
             self._set_up(db, LOCK_MS, statement_ms, LONG_MS, snapshot=snapshot)
@@ -137,13 +137,13 @@ class Target:
 
     @contextmanager
     def trying(self) -> Iterator[Connection]:
-        """A transaction that may write, and leaves nothing behind."""
+        """Open a write transaction that is always rolled back."""
         with self._turn, self._engine.connect() as db:
             self._set_up(db, LOCK_MS, 0, LONG_MS)
             yield db
 
     def rows(self, policy: RetentionPolicy) -> Rows:
-        """Statements for the live schema. Raises :class:`ConfigError` for what in it cannot be used."""
+        """Return the policy's statements. Raises :class:`ConfigError` if the policy does not fit the live schema."""
         known = self._rows.get(policy)
         if known is None or time.monotonic() > known[0]:
             with self.reading() as db:
@@ -152,12 +152,12 @@ class Target:
         return known[1]
 
     def close(self, *, inherited: bool = False) -> None:
-        """Close every connection; those that a forked child inherited are its parent's."""
+        """Close all connections. With ``inherited``, discard them instead, because the parent process uses them."""
         self._engine.dispose(close=not inherited)
 
     @staticmethod
     def _set_up(db: Connection, lock_ms: int, statement_ms: int, idle_ms: int, *, snapshot: bool = False) -> None:
-        """Begin the transaction. It also finds out whether the connection lives: anybody may close one that is idle."""
+        """Begin a transaction and apply its settings. Reconnects once if the pooled connection was closed."""
         if db.dialect.name != "postgresql":
             db.begin()
             return
@@ -178,7 +178,7 @@ class Target:
 
 
 class Targets:
-    """The databases of an application's policies. ``ledger`` returns the ledger's URL, for those that name none."""
+    """The databases of an application's policies. ``ledger`` returns the ledger's URL, which is the default."""
 
     def __init__(self, ledger: Callable[[], str], environ: Mapping[str, str] = os.environ) -> None:
         self._ledger = ledger
@@ -188,7 +188,7 @@ class Targets:
         fork.in_child(self, type(self)._begin_anew)
 
     def of(self, policy: RetentionPolicy) -> Target:
-        """The database of a policy's table."""
+        """Return the database that contains the policy's table."""
         fork.check()
         url = self._url(policy)
         with fork.GATE, self._opening:
@@ -197,7 +197,7 @@ class Targets:
             return self._open[url]
 
     def close(self) -> None:
-        """Close every connection. They can be used again afterwards."""
+        """Close all connections. They reopen on the next use."""
         fork.check()
         for target in self._open.values():
             target.close()
@@ -219,10 +219,7 @@ class Targets:
 
 
 def resized(size: int, took_s: float, wanted_s: float, least: int, most: int) -> int:
-    """How much the next transaction is to do to take ``wanted_s``, after one that did ``size`` in ``took_s``.
-
-    It is half as much to twice as much.
-    """
+    """Scale ``size`` towards a duration of ``wanted_s`` by a factor of 0.5 to 2, within ``least`` and ``most``."""
     factor = min(max(wanted_s / max(took_s, 0.001), 0.5), 2.0)
     return min(max(int(size * factor), least), most)
 
@@ -255,7 +252,7 @@ def _sqlite(url: str, *, of_ledger: bool) -> Engine:
         conn = sqlite3.connect(address, uri=True, isolation_level=None, check_same_thread=False)
         conn.execute("PRAGMA foreign_keys = ON")
         if of_ledger:
-            conn.execute("PRAGMA wal_autocheckpoint = 0")  # the ledger's writer does that, while nobody writes
+            conn.execute("PRAGMA wal_autocheckpoint = 0")  # the ledger's writer checkpoints between writes
         return conn
 
     engine = sa.create_engine("sqlite://", creator=connect, poolclass=QueuePool, max_overflow=-1, hide_parameters=True)
@@ -268,7 +265,7 @@ def _sqlite(url: str, *, of_ledger: bool) -> Engine:
 
 
 def in_the_way(exc: sa.exc.DBAPIError) -> bool:
-    """Whether it failed over somebody else's lock, or took too long: a smaller batch may succeed."""
+    """Return whether the error is a lock conflict or timeout, so that a smaller batch may succeed."""
     code = getattr(exc.orig, "sqlite_errorcode", None)
     if code is not None:
         return code & 0xFF in (sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED)
@@ -276,7 +273,7 @@ def in_the_way(exc: sa.exc.DBAPIError) -> bool:
 
 
 def refusal(exc: sa.exc.DBAPIError) -> str | None:
-    """Which constraint keeps rows from going, if one does."""
+    """Describe the violated constraint, or return None for any other kind of error."""
     original: Any = exc.orig
     if isinstance(original, sqlite3.IntegrityError):
         return "another table refers to one of them" if "FOREIGN KEY" in str(original) else str(original)
@@ -287,7 +284,7 @@ def refusal(exc: sa.exc.DBAPIError) -> str | None:
 
 
 def error_summary(exc: sa.exc.DBAPIError) -> str:
-    """The error's class and code, without its message, which may quote rows."""
+    """Return the error's class and code. Its message is omitted because it may contain row data."""
     return f"the database reports {type(exc.orig).__name__} {_state(exc) or ''}".rstrip()
 
 

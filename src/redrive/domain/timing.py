@@ -152,7 +152,9 @@ class Every:
 
     def __init__(self, us: int) -> None:
         if us < SHORTEST or us % SECOND:
-            raise InvalidInput("every must be a whole number of seconds, at least 10", param="every", hint='for example "15m"')
+            raise InvalidInput(
+                "every must be a whole number of seconds, at least 10", param="every", hint='for example "15m"'
+            )
         self.us = us
 
     def __str__(self) -> str:

@@ -68,9 +68,13 @@ def build(
 ) -> Schedule:
     """Validate options and build a schedule. Raises :class:`InvalidInput`, also if ``cron`` matches no date."""
     if (cron is None) == (every is None):
-        raise InvalidInput("a schedule requires either cron or every, but not both", param="cron", hint='for example cron="0 2 * * *"')
+        raise InvalidInput(
+            "a schedule requires either cron or every, but not both", param="cron", hint='for example cron="0 2 * * *"'
+        )
     if cron is None and timezone != "UTC":
-        raise InvalidInput("timezone cannot be combined with every", param="timezone", hint="use cron to run at a local time")
+        raise InvalidInput(
+            "timezone cannot be combined with every", param="timezone", hint="use cron to run at a local time"
+        )
     if payload is not None and (not isinstance(payload, Mapping) or "due" in payload):
         raise InvalidInput("payload must be an object without the reserved key 'due'", param="payload")
     timing = (

@@ -157,7 +157,11 @@ class Scheduler:
         except InvalidInput as exc:  # written by another release, or in a time zone unknown to this host
             due, more = [at for at in (standing.next_at,) if at <= now], False
             if due:
-                _log.warning("schedule %s: cannot parse the previous timing, so only its first missed run is recorded: %s", schedule.name, exc.message)
+                _log.warning(
+                    "schedule %s: cannot parse the previous timing, so only its first missed run is recorded: %s",
+                    schedule.name,
+                    exc.message,
+                )
         schedules.record(tx, now, schedule.name, [(at, DueDecision.EDITED, None) for at in due])
         if more:
             standing = standing._replace(decided_at=due[-1])

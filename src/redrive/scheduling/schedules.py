@@ -220,7 +220,9 @@ class Schedules:
             due, more = come(timing, begin - 1, min(end - 1, now), MOST)
             if more:
                 raise InvalidInput(
-                    f"the range contains more than {MOST:,} due times", param="until", hint="split the backfill into shorter ranges"
+                    f"the range contains more than {MOST:,} due times",
+                    param="until",
+                    hint="split the backfill into shorter ranges",
                 )
             return self._ask(tx, now, name, due, reason, actor)
 
@@ -243,9 +245,7 @@ class Schedules:
         def operation(tx: Tx, now: int) -> ScheduleView:
             standing = self._lock(tx, now, name)
             if standing.paused_at is not None:
-                raise Conflict(
-                    f"{name} is already paused by {standing.paused_by}: {standing.paused_why}", param="name"
-                )
+                raise Conflict(f"{name} is already paused by {standing.paused_by}: {standing.paused_why}", param="name")
             schedules.pause(tx, name, now, check_label(actor, "actor"), reason)
             append_audit(tx, now, actor, "schedule.paused", f"schedule {name}", reason)
             return _view(tx, self._lock(tx, now, name))

@@ -1,7 +1,7 @@
--- Statements on a swept database that SQLAlchemy has no words for. The first ones are the guard, by which on PostgreSQL
--- no row is deleted while somebody places a hold on it. The guard is a lock on a name: of a tenant, or of a sweep.
--- Batches share it. Who places a hold, or cancels a sweep, takes it alone. Locks on rows would not do: batches that
--- share one, each before the last has ended, can keep a hold waiting for ever.
+-- Statements for a swept database that SQLAlchemy cannot express. The first group implements the guard, which stops
+-- PostgreSQL from deleting a row while a hold is being placed on it. The guard is an advisory lock on a tenant or sweep
+-- name. Batches share it; placing a hold or cancelling a sweep takes it exclusively. Row locks would not work, because
+-- overlapping batches that share a row lock can starve a hold.
 
 -- name: guard_share (postgres)
 SELECT set_config('redrive.batch', 'on', true), pg_advisory_xact_lock_shared(hashtextextended(lower(name), 0))
@@ -11,20 +11,20 @@ FROM unnest(CAST(:names AS text[])) AS name
 SELECT pg_advisory_xact_lock(hashtextextended(lower(:name), 0))
 
 -- name: guard_function (postgres)
--- Tenants that differ in capitals alone share a lock: to a column of type citext they are one.
+-- Tenant names that differ only in case share a lock, because a citext column treats them as equal.
 CREATE OR REPLACE FUNCTION redrive_guard_tenants() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path FROM CURRENT AS $$
 DECLARE
     names text[];
     locked text[];
 BEGIN
-    -- A batch may have closed cases forget the rows that go, by ON DELETE SET NULL. It places no hold by that.
+    -- A batch can update released holds through ON DELETE SET NULL. That does not place a hold.
     IF TG_OP = 'UPDATE' AND current_setting('redrive.batch', true) = 'on' THEN
         RETURN NULL;
     END IF;
     names := ARRAY(SELECT DISTINCT lower(coalesce(to_jsonb(placed) ->> TG_ARGV[0], '')) FROM placed ORDER BY 1);
-    -- The lock of every tenant is in place of very many, for which the server might have no room; also where this
-    -- transaction places holds one by one. More than 101 names need not be remembered for that.
+    -- Above 100 tenants in one transaction, take the all-tenants lock instead, so that the server's lock table cannot
+    -- overflow. Remembering 101 names across statements is enough to detect this.
     locked := CAST(coalesce(nullif(current_setting('redrive.locked', true), ''), '{}') AS text[]);
     locked := ARRAY(SELECT DISTINCT unnest(locked || names) LIMIT 101);
     PERFORM set_config('redrive.locked', CAST(locked AS text), true);
@@ -36,10 +36,9 @@ BEGIN
 END $$
 
 -- name: lacking (postgres)
--- The beginning of the next two statements: for which tables and events a trigger is missing or disabled. The table of
--- holds needs them, and each of its partitions and heirs too: a trigger of the whole does not fire for what is written
--- to a part. Policies that name the tenant by different columns have triggers of their own. To delete a case needs
--- none: a row that is held for too long does no harm.
+-- Prefix of the next two statements: the tables and events whose trigger is missing or disabled. Each partition and
+-- inheritance child needs its own, because a parent's statement trigger does not fire for direct writes to them. Each
+-- tenant column has separate triggers. DELETE needs none: keeping a row for too long is safe.
 WITH RECURSIVE tree (part) AS (
     SELECT CAST(CAST(:holds AS regclass) AS oid)
     UNION
@@ -56,7 +55,7 @@ WITH RECURSIVE tree (part) AS (
 )
 
 -- name: guard_triggers (postgres)
--- The commands that make the missing triggers.
+-- Generate the DDL for the missing triggers.
 {lacking}
 SELECT format(
     command, name || coalesce('_' || CAST(:column AS text), ''), event, CAST(part AS regclass),
@@ -71,14 +70,14 @@ FROM lacking,
 ORDER BY turn
 
 -- name: hold_version (postgres)
--- How many triggers are missing, and how often holds were placed or changed.
+-- Count the missing triggers and the changes to the tenant's holds.
 {lacking}
 SELECT
     (SELECT count(*) FROM lacking),
     (SELECT coalesce(sum(changes), 0) FROM redrive_hold_change WHERE tenant IN ('', lower(:tenant)))
 
 -- name: guard_triggers (sqlite)
--- These only count: whoever writes is alone there. A trigger's name is unique in its file.
+-- SQLite has a single writer, so these triggers only count changes. Trigger names must be unique per database.
 WITH wanted (name, event) AS (
     SELECT 'redrive_hold_' || event || '_' || :holds || coalesce('_' || :column, ''), verb
     FROM (SELECT 'placed' AS event, 'INSERT' AS verb UNION ALL SELECT 'changed', 'UPDATE')
@@ -152,16 +151,15 @@ INSERT INTO redrive_partition
 SELECT * FROM json_populate_recordset(CAST(NULL AS redrive_partition), CAST(:rows AS json))
 
 -- name: settings (postgres)
--- A batch gives way: it waits for less than PostgreSQL takes to look for a deadlock, so that it is never the
--- application's transaction that fails. Where row-level security hides rows from this role, holds among them, statements
--- are to fail: they would go on without a word.
+-- The lock timeout is below deadlock_timeout, so a batch gives up before PostgreSQL checks for a deadlock. Turning
+-- row_security off makes a statement fail where row-level security would silently hide rows, including holds.
 SELECT set_config('lock_timeout', :lock, true), set_config('statement_timeout', :statement, true),
     set_config('idle_in_transaction_session_timeout', :idle, true),
     set_config('row_security', 'off', true), set_config('timezone', 'UTC', true),
     set_config('datestyle', 'ISO, YMD', true)
 
 -- name: snapshot (postgres)
--- Let all that a transaction reads be of one moment. No query may come before it.
+-- Use one snapshot for the whole transaction. This must be its first statement.
 SET TRANSACTION ISOLATION LEVEL REPEATABLE READ
 
 -- name: own_time (postgres)
@@ -175,7 +173,7 @@ SELECT strftime('%s', 'now') * 1000000
 SELECT CAST(setting AS integer) FROM pg_settings WHERE name = 'deadlock_timeout'
 
 -- name: health (postgres)
--- Microseconds that the last standby is behind, bytes that the slots keep, and whether the table is being vacuumed.
+-- The largest standby lag in microseconds, the WAL bytes retained by slots, and whether the table is being vacuumed.
 SELECT
     (SELECT coalesce(extract(epoch FROM max(replay_lag)) * 1000000, 0)::bigint FROM pg_stat_replication),
     (SELECT coalesce(max(pg_wal_lsn_diff(pg_current_wal_lsn(), restart_lsn)), 0)::bigint FROM pg_replication_slots),
