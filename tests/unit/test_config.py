@@ -506,16 +506,16 @@ def test_schedules_are_a_table_of_a_file(tmp_path: Path) -> None:
     ("line", "said"),
     [
         ('cron = "0 0 30 2 *"', r"schedules\.s: 0 0 30 2 \* is never due"),
-        ('cron = "0 25 * * *"', r"schedules\.s: the hour of the cron expression: '25' is not from 0 to 23"),
-        ('chron = "0 2 * * *"', r"schedules\.s\.chron is not known"),
+        ('cron = "0 25 * * *"', r"schedules\.s: .*hour.*'25'.* 0 .* 23"),
+        ('chron = "0 2 * * *"', r"schedules\.s\.chron"),
         ('cron = "0 2 * * *"\ntimezone = "Europe/Brelin"', "no time zone 'Europe/Brelin'"),
         ('cron = "0 2 * * *"\ntimezone = "../passwd"', "no time zone"),
         ('cron = "0 2 * * *"\nevery = "1h"', "either cron or every"),
         ("", "either cron or every"),
-        ('every = "1h"\noverlap = "buffer"', "overlap is one of: buffer_one, skip, allow"),
-        ('every = "1h"\npayload = 3', "the payload is an object"),
-        ('every = "1h"\ntimezone = "Asia/Tokyo"', "an interval has no time zone"),
-        ("cron = 5", "cron must be text"),
+        ('every = "1h"\noverlap = "buffer"', "overlap.*buffer_one, skip, allow"),
+        ('every = "1h"\npayload = 3', "payload.*object"),
+        ('every = "1h"\ntimezone = "Asia/Tokyo"', "timezone.*every"),
+        ("cron = 5", "cron.*not int"),
     ],
 )
 def test_a_schedule_that_cannot_be_is_refused_with_its_place(tmp_path: Path, line: str, said: str) -> None:

@@ -28,11 +28,14 @@ _LAST: Final = 0
 _SHORT: Final = {
     "@hourly": "0 * * * *",
     "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
     "@weekly": "0 0 * * 0",
     "@monthly": "0 0 1 * *",
     "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
 }
-_TERM: Final = re.compile(r"(\*|\w+)(?:-(\w+))?(?:/([0-9]{1,2}))?", re.ASCII)
+_TERM: Final = re.compile(r"(\*|\w+)(?:-(\w+))?(?:/([0-9]{1,4}))?", re.ASCII)
+_NTH_WEEKDAY: Final = re.compile(r"(\w+)(?:#([1-5])|L)", re.ASCII)
 
 
 class _Field(NamedTuple):
@@ -56,6 +59,7 @@ class Cron:
     """A five-field cron expression: minute, hour, day of the month, month, day of the week.
 
     Fields accept lists, ranges, steps and English names. Both 0 and 7 mean Sunday. ``L`` is the last day of the month.
+    ``MON#1`` is the first Monday of the month, and ``5L`` the last Friday. In a day field, ``?`` means ``*``.
     If either day field begins with ``*``, a day must match both fields. Otherwise it must match at least one.
 
     Args:
@@ -76,11 +80,12 @@ class Cron:
                 param="cron",
                 hint='minute, hour, day of the month, month, day of the week: "30 2 * * MON-FRI" or @daily',
             )
+        fields = ["*" if one == "?" and place in (2, 4) else one for place, one in enumerate(fields)]
         self.text = " ".join(fields)
         self.zone = zone
-        minutes, hours, self._days, self._months, weekdays = map(_values, fields, _FIELDS)
+        minutes, hours, self._days, self._months = map(_values, fields[:4], _FIELDS)
         self._minutes = tuple(60 * hour + minute for hour in sorted(hours) for minute in sorted(minutes))
-        self._weekdays = frozenset(day % 7 for day in weekdays)
+        self._weekdays = frozenset(_weekdays(fields[4]))
         self._both = "*" in (fields[2][0], fields[4][0])
         self._real_time = "*" in (fields[0][0], fields[1][0])
         if next(self._dates(date(2000, 1, 1)), None) is None:
@@ -88,6 +93,14 @@ class Cron:
 
     def __str__(self) -> str:
         return self.text if self.zone is UTC else f"{self.text} {self.zone}"
+
+    def warnings(self) -> Iterator[str]:
+        """Describe each step that is larger than its field, such as ``*/90`` for minutes."""
+        for text, field in zip(self.text.split(), _FIELDS, strict=True):
+            for term in text.split(","):
+                if int(term.partition("/")[2] or 1) > (len(field.words) or field.high - field.low + 1):
+                    (value,) = _values(term, field)
+                    yield f"{term} matches only {field.name} {value}, because the step exceeds the field's range"
 
     def after(self, us: int) -> Iterator[int]:
         """Yield the due times after ``us`` in order, indefinitely."""
@@ -115,7 +128,8 @@ class Cron:
 
     def _matches(self, day: date) -> bool:
         of_month = day.day in self._days or (_LAST in self._days and (day + _ONE).day == 1)
-        of_week = day.isoweekday() % 7 in self._weekdays
+        weekday, is_last = day.isoweekday() % 7, (day + 7 * _ONE).month != day.month
+        of_week = (weekday, (day.day + 6) // 7) in self._weekdays or (is_last and (weekday, _LAST) in self._weekdays)
         return of_month and of_week if self._both else of_month or of_week
 
     def _on(self, day: date) -> Iterator[int]:
@@ -190,6 +204,15 @@ def _values(text: str, field: _Field) -> frozenset[int]:
             raise _refused(field, f"{term!r} must have an ascending range and a step of at least 1")
         found.update(range(first, last + 1, step))
     return frozenset(found)
+
+
+def _weekdays(text: str) -> Iterator[tuple[int, int]]:
+    """Parse the day of the week into pairs of a weekday and its occurrence in the month (1 to 5, or ``_LAST``)."""
+    for term in text.split(","):
+        if match := _NTH_WEEKDAY.fullmatch(term):
+            yield _number(match[1], _FIELDS[4]) % 7, int(match[2] or _LAST)
+        else:
+            yield from ((day % 7, nth) for day in _values(term, _FIELDS[4]) for nth in range(1, 6))
 
 
 def _number(word: str, field: _Field) -> int:

@@ -12,6 +12,7 @@
 from __future__ import annotations
 
 import difflib
+import logging
 from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any, Final, TypeVar
@@ -23,6 +24,7 @@ from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.errors import InvalidInput
 from redrive.ledger.tables.schedule_timing import time_zone
 
+_log = logging.getLogger("redrive.worker")
 Word = TypeVar("Word", CatchUp, Overlap)
 Duration = float | timedelta | str
 OPTIONS: Final = (
@@ -82,6 +84,9 @@ def build(
         if every is None
         else Every(duration_us(every, "every"))
     )
+    if isinstance(timing, Cron):
+        for warning in timing.warnings():
+            _log.warning('schedule %s: %s; for a fixed interval use every, as in every="90m"', name, warning)
     canonical_json(dict(payload or {}))
     return Schedule(
         check_slug(name, "name"),

@@ -12,6 +12,7 @@ import pytest
 from redrive.domain.timing import Cron, Every
 from redrive.domain.units import DAY, MINUTE, SECOND
 from redrive.errors import InvalidInput
+from redrive.scheduling.definition import build
 
 ZONES = {
     "America/New_York": 2026,
@@ -158,7 +159,8 @@ def test_o16_every_way_to_say_a_day_of_the_week() -> None:
     "text",
     ["0 0 30 2 *", "0 0 31 4,6,9,11 *", "0 0 * * FRI-MON", "60 * * * *", "0 24 * * *", "0 0 0 * *", "0 0 1 13 *",
      "0 0 * * 8", "*/0 * * * *", "5-1 * * * *", "* * * *", "0 0 0 1 1 *", "", "@never", "0 0 L * L", "0 0 ٣ * *",
-     "1,,2 * * * *", "-1 * * * *", "*-5 * * * *", "0 0 ? * *", "MON 0 * * *"],
+     "1,,2 * * * *", "-1 * * * *", "*-5 * * * *", "? 0 * * *", "MON 0 * * *", "0 0 * * MON#0", "0 0 * * MON#6",
+     "0 0 * * 8L", "0 0 * * 1-5#2", "0 0 1#1 * *", "0 0 */31 * MON#2"],
 )  # fmt: skip
 def test_what_is_never_due_or_not_understood_is_refused(text: str) -> None:
     with pytest.raises(InvalidInput):
@@ -180,3 +182,29 @@ def test_intervals_are_counted_from_1970_whenever_one_begins_to_look() -> None:
     for wrong in (0, 9 * SECOND, 10 * SECOND + 1):
         with pytest.raises(InvalidInput):
             Every(wrong)
+
+
+@pytest.mark.parametrize(
+    ("text", "days"),
+    [
+        ("@midnight", "2026-01-02 2026-01-03 2026-01-04"),
+        ("@annually", "2027-01-01 2028-01-01 2029-01-01"),
+        ("0 0 ? * MON", "2026-01-05 2026-01-12 2026-01-19"),
+        ("0 0 15 * ?", "2026-01-15 2026-02-15 2026-03-15"),
+        ("0 0 ? * mon#1", "2026-01-05 2026-02-02 2026-03-02"),
+        ("0 0 * * 7#5", "2026-03-29 2026-05-31 2026-08-30"),
+        ("0 0 * * 5L", "2026-01-30 2026-02-27 2026-03-27"),
+        ("0 0 20 * WED#1,SATL", "2026-01-07 2026-01-20 2026-01-31"),
+    ],
+)
+def test_aliases_and_day_extensions(text: str, days: str) -> None:
+    for form in (text, str(Cron(text))):
+        assert first(form, "2026-01-01T12:00Z", 3) == [f"{day}T00:00:00+00:00" for day in days.split()]
+
+
+def test_a_step_larger_than_its_field_logs_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+    build("report", cron="*/60 */24 L */12 5L,*/7")
+    assert not caplog.records
+    build("report", cron="*/90 */48 * * *")
+    minute, hour = caplog.messages
+    assert ("*/90" in minute, "*/48" in hour) == (True, True)
