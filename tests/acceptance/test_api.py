@@ -432,6 +432,7 @@ def test_schedules_are_run_paused_and_made_up_for(desk: Desk) -> None:
     assert [*chain(*ada.pages("/schedules/report/runs", 1))] == runs
     assert ada.post("/schedules/report/pause", reason="moving")["paused_why"] == "moving"
     assert ada.post("/schedules/report/resume", reason="moved")["paused_at"] is None
+    assert ada.post("/schedules/report/remove", 409, reason="retired")["code"] == "conflict"
     assert ada.get("/schedules/other/runs", 404)["code"] == "not_found"
 
 

@@ -223,6 +223,11 @@ def schedules(far: Far) -> None:
     far("schedule", "pause", "report", "--reason", "moving")
     far("schedule", "resume", "report")
     assert "requested" in far("schedule", "history", "report").out
+    with Redrive(far.shop.url) as previous:
+        previous.schedule("digest", cron="@daily")(lambda context, payload: None)
+        previous.schedules.run("digest")
+    assert far("schedule", "remove", "digest", "--reason", "retired", "-o", "json").json["name"] == "digest"
+    assert "digest" not in far("schedule", "list").out
 
 
 def sweeps(far: Far) -> None:

@@ -96,3 +96,21 @@ class RemoteSchedules:
     def resume(self, name: str, *, reason: str | None = None, actor: str = "") -> ScheduleView:
         """Let due times run again, from now on."""
         return record(ScheduleView, self._http.post(f"/schedules/{name}/resume", {"reason": reason}))
+
+    def remove(self, name: str, *, reason: str, actor: str = "") -> ScheduleView:
+        """Remove a schedule that the application no longer defines, so that it is not reported as late.
+
+        Its history and deliveries are kept. Requested runs that have no delivery yet are skipped.
+
+        Args:
+            name: The schedule's name.
+            reason: Explanation for the audit log.
+            actor: Ignored. The API token identifies the caller.
+
+        Returns:
+            The schedule's last state.
+
+        Raises:
+            Conflict: The application or a running worker still defines the schedule, and would register it again.
+        """
+        return record(ScheduleView, self._http.post(f"/schedules/{name}/remove", {"reason": reason}))

@@ -1,4 +1,4 @@
-"""The operator API for inspecting, triggering and pausing schedules."""
+"""The operator API for inspecting, triggering, pausing and removing schedules."""
 
 from __future__ import annotations
 
@@ -153,9 +153,10 @@ class Schedules:
         """
         if decision is not None and decision not in list(DueDecision):
             raise InvalidInput(f"decision must be one of: {', '.join(DueDecision)}", param="decision")
-        self.timing(name)
         only, end = None if decision is None else DueDecision(decision), _END if before is None else before
         found = self._ledger.read_sync(lambda tx: schedules.history(tx, name, end, only, min(limit, MOST)))
+        if not found and name not in self._ledger.read_sync(schedules.with_history):
+            self.timing(name)  # raises NotFound for an unknown schedule
         return [_occurrence(name, one) for one in found]
 
     # Actions
@@ -277,6 +278,42 @@ class Schedules:
             schedules.pause(tx, name, None, None, None)
             append_audit(tx, now, actor, "schedule.resumed", f"schedule {name}", reason)
             return _view(tx, self._lock(tx, now, name))
+
+        return self._ledger.transact_sync(operation)
+
+    def remove(self, name: str, *, reason: str, actor: str = "library") -> ScheduleView:
+        """Remove a schedule that the application no longer defines, so that it is not reported as late.
+
+        Its history and deliveries are kept. Requested runs that have no delivery yet are skipped.
+
+        Args:
+            name: The schedule's name.
+            reason: Explanation for the audit log.
+            actor: Name recorded in the audit log.
+
+        Returns:
+            The schedule's last state.
+
+        Raises:
+            Conflict: The application or a running worker still defines the schedule, and would register it again.
+        """
+        self._permit(name, actor)  # removal discards a pause, so it needs the same permission as resuming
+        check_label(actor, "actor")
+        check_reason(reason)
+
+        def operation(tx: Tx, now: int) -> ScheduleView:
+            standing = self._lock(tx, now, name)
+            if standing.live or name in self._known:
+                where = "the application" if name in self._known else f"running worker {standing.worker}"
+                raise Conflict(
+                    f"schedule {name} is still defined by {where}",
+                    param="name",
+                    hint=f"delete its definition and deploy first; to stop it now, use redrive schedule pause {name}",
+                )
+            before = json.dumps({"handler": standing.handler, "timing": standing.timing})
+            after = json.dumps({"skipped": schedules.remove(tx, now, name)})
+            append_audit(tx, now, actor, "schedule.removed", f"schedule {name}", reason, before, after)
+            return _view(tx, standing)
 
         return self._ledger.transact_sync(operation)
 

@@ -114,6 +114,14 @@ def resume_schedule(caller: Caller, given: ScheduleResumption) -> ScheduleView:
     return caller.app.schedules.resume(given.schedule, reason=given.reason, actor=caller.actor)
 
 
+def remove_schedule(caller: Caller, given: ScheduleDecision) -> ScheduleView:
+    """Remove a schedule that the application no longer defines, and return its last state.
+
+    Its history and deliveries are kept. Returns 409 if the application or a running worker still defines it.
+    """
+    return caller.app.schedules.remove(given.schedule, reason=given.reason, actor=caller.actor)
+
+
 # --- sweeps ------------------------------------------------------------------------------------------
 
 
@@ -249,6 +257,7 @@ ROUTES: Final = (
     Row("POST", "/schedules/{schedule}/backfill", backfill_schedule, Role.OPERATOR),
     Row("POST", "/schedules/{schedule}/pause", pause_schedule, Role.OPERATOR),
     Row("POST", "/schedules/{schedule}/resume", resume_schedule, Role.OPERATOR),
+    Row("POST", "/schedules/{schedule}/remove", remove_schedule, Role.OPERATOR),
     Row("GET", "/sweeps", list_sweeps, Role.VIEWER),
     Row("POST", "/sweeps", run_sweep, Role.ADMIN),
     Row("GET", "/sweeps/preview", preview_sweep, Role.VIEWER),

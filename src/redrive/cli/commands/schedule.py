@@ -42,6 +42,8 @@ def list_(session: Session, fail: Fail = False) -> int | None:
         [view.name, view.timing, when(view.next_at, now), _last(session, view), _state(view, now)] for view in found
     ]
     session.out.table(["SCHEDULE", "DUE", "NEXT", "LAST RUN", "STATE"], rows)
+    if any(not view.live and view.next_at < now and view.trouble(now) for view in found):
+        session.out.note("if a late schedule was deleted on purpose, run: redrive schedule remove NAME --reason TEXT")
     return status
 
 
@@ -112,6 +114,17 @@ def resume(session: Session, name: Name, reason: WhyNot = None) -> int | None:
     return 0
 
 
+def remove(session: Session, name: Name, reason: Reason) -> int | None:
+    """Remove a schedule that the application no longer defines. Its history and deliveries are kept."""
+    check_reason(reason)
+    removed = _schedules(session).remove(name, reason=reason, actor=session.actor)
+    if session.out.is_table:
+        session.out.line(f"removed schedule {name}")
+    else:
+        session.out.document(removed.as_dict())
+    return 0
+
+
 def history(
     session: Session,
     name: Name,
@@ -166,4 +179,5 @@ command(group, "run", settings=("actor",))(run)
 command(group, "backfill", settings=("actor",))(backfill)
 command(group, "pause", settings=("actor",))(pause)
 command(group, "resume", settings=("actor",))(resume)
+command(group, "remove", settings=("actor",))(remove)
 command(group, "history")(history)

@@ -284,9 +284,9 @@ class _Run:
     def _due_times(self) -> Iterator[None]:
         """Delete schedule run history that is older than the tombstone retention period."""
         cut = self._cut(self.rules.identity)
-        known = [] if self.dry_run else self.ledger.read_sync(lambda tx: schedules.every(tx, self.now))
-        for one in known:
-            while self._write(lambda tx, now: schedules.forget(tx, one.name, cut, self.chunk)) == self.chunk:  # noqa: B023
+        known = [] if self.dry_run else self.ledger.read_sync(schedules.with_history)
+        for name in known:
+            while self._write(lambda tx, now: schedules.forget(tx, name, cut, self.chunk)) == self.chunk:  # noqa: B023
                 yield
 
     def _forget(self, name: str, cut: int, want: int) -> int:

@@ -138,3 +138,16 @@ WHERE schedule = $1::text AND due_at IN (
   WHERE o.schedule = $1::text AND o.due_at < $2::bigint AND o.decided_at < $2::bigint AND o.decision <> 'requested'
   ORDER BY o.due_at LIMIT $3::bigint
 )
+
+-- name: schedule_remove
+-- $1 name
+DELETE FROM {schema}.job_schedule WHERE name = $1::text
+
+-- name: occurrence_withdraw
+-- Skip the requested runs that have not started. $1 schedule $2 now
+UPDATE {schema}.job_occurrence SET decision = 'edited', decided_at = $2::bigint
+WHERE schedule = $1::text AND decision = 'requested'
+
+-- name: occurrence_next_schedule
+-- The next schedule name that has history. $1 the previous name
+SELECT min(schedule) FROM {schema}.job_occurrence WHERE schedule > $1::text

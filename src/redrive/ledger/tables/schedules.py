@@ -181,3 +181,17 @@ def history(tx: Tx, name: str, before: int, decision: DueDecision | None, limit:
 def forget(tx: Tx, name: str, before: int, limit: int) -> int:
     """Delete up to ``limit`` occurrences that were due and processed before ``before``. Return the number deleted."""
     return tx.run(sql("occurrence_forget"), (name, before, limit))
+
+
+def remove(tx: Tx, now: int, name: str) -> int:
+    """Delete a schedule but keep its history. Returns the number of requested runs that are skipped."""
+    tx.run(sql("schedule_remove"), (name,))
+    return tx.run(sql("occurrence_withdraw"), (name, now))
+
+
+def with_history(tx: Tx) -> list[str]:
+    """Return the names of the schedules that have history, including removed ones."""
+    names, name = [], ""
+    while name := tx.rows(sql("occurrence_next_schedule"), (name,))[0][0]:
+        names.append(name)
+    return names
