@@ -1,8 +1,7 @@
--- What destinations answered lately, and what waits for them.
+-- Recent responses and backlogs by destination, for the overview.
 
 -- name: overview_live (postgres)
--- What is live by destination, of the live deliveries that are looked at: the destination, how many wait, how many run.
--- $1 cap
+-- Waiting and running counts by destination, over a capped sample of unfinished deliveries. $1 cap
 WITH s AS MATERIALIZED (
   SELECT s.seq, s.disposition FROM {schema}.delivery_state s WHERE disposition <= 1
   ORDER BY (CASE WHEN disposition = 1 THEN leased_until ELSE deadline_at END) LIMIT $1::bigint
@@ -62,8 +61,7 @@ CROSS JOIN attempt a ON a.seq = d.seq
 WHERE a.ended_at >= ?3
 
 -- name: overview_went_out
--- When the latest deliveries of a redrive went out, and where each stands. $1 redrive $2 the last one that was reached
--- $3 how many
+-- Release time and state of a replay's latest items. $1 redrive $2 the replay's cursor $3 limit
 SELECT g.opened_at, i.state
 FROM (
   SELECT seq, state FROM {schema}.redrive_item WHERE redrive = $1::bigint AND dead_letter <= $2::bigint
@@ -72,11 +70,11 @@ FROM (
 JOIN {schema}.generation g ON g.seq = i.seq AND g.redrive_item = $1::bigint
 
 -- name: overview_accepted
--- When the last delivery was accepted.
+-- Enqueue time of the newest delivery.
 SELECT first_queued_at FROM {schema}.delivery ORDER BY seq DESC LIMIT 1
 
 -- name: overview_accepted_tenant (postgres)
--- The same of one tenant. $1 tenant
+-- Enqueue time of a tenant's newest delivery. $1 tenant
 SELECT first_queued_at FROM {schema}.delivery
 WHERE (tenant, seq) >= ($1::text, -1) AND (tenant, seq) <= ($1::text, 9223372036854775807)
 ORDER BY tenant DESC, seq DESC LIMIT 1
