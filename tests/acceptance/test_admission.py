@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import re
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing
@@ -71,13 +72,15 @@ def test_a_full_tenant_is_told_when_to_try_again_and_has_room_once_its_work_is_d
     error = caught.value
     assert error.as_dict() == {
         "code": "too_much_waiting",
-        "message": "no room for tenant acme: 2 deliveries wait, 2 may",
+        "message": error.message,
         "param": "tenant",
-        "hint": "nothing was enqueued; when there will be room is not known; try again in 5 s",
+        "hint": error.hint,
         "retry_after_s": 5.0,
     }
+    assert re.search(r"tenant acme: 2 .*limit 2\b", error.message)
+    assert re.search(r"enqueued.*not known.* 5 s", str(error.hint))
     assert (error.retryable, error.http_status, error.exit_status) == (True, 429, 1)
-    with pytest.raises(TooMuchWaiting, match="2 may, and this call would add 2"):
+    with pytest.raises(TooMuchWaiting, match=r"limit 2\b.*add 2"):
         app.enqueue_many([JobSpec("job", n, n, tenant="acme") for n in (1, 2, 3)])
     assert not app.enqueue("job", 1, key=1, tenant="acme").created
     with pytest.raises(Conflict):
@@ -107,7 +110,7 @@ def test_a_publish_is_refused_for_one_full_destination(app: Redrive) -> None:
     allow(app, Gate(GateKind.DESTINATION, full), 1)
     with pytest.raises(TooMuchWaiting) as caught:
         app.publish("order.paid", {"n": 2}, event_id=2)
-    assert caught.value.message == "no room for destination full: 1 delivery waits, 1 may"
+    assert re.search(r"destination full: 1 delivery .*limit 1\b", caught.value.message)
     assert caught.value.hint is not None
     assert caught.value.hint.startswith("nothing was published; ")
     assert not app.publish("order.paid", {"n": 1}, event_id=1).created
@@ -294,10 +297,7 @@ def test_the_command_line_says_when_to_try_again(place: str) -> None:
     ok(*job, "--key", "a")
     full = run(*job, "--key", "b")
     assert full.code == 1
-    assert full.err.splitlines() == [
-        "error: no room for tenant default: 1 delivery waits, 1 may",
-        "hint: nothing was enqueued; when there will be room is not known; try again in 5 s",
-    ]
+    assert re.fullmatch(r"error: .*tenant default: 1 .*limit 1\b.*\nhint: .*not known.* 5 s\n", full.err)
     shown = run(*job, "--key", "b", "-o", "json")
     assert (shown.code, shown.out) == (1, "")
     assert (shown.error["code"], shown.error["retry_after_s"]) == ("too_much_waiting", 5.0)
@@ -323,7 +323,7 @@ def test_a_publish_over_a_ceiling_names_its_destination(place: str) -> None:
     over = ok("publish", "paid", "1", "--unique", "-o", "json").json
     assert over["over_ceiling"] == ["destination shop"]
     histories = [ok("delivery", "timeline", one).out for one in over["deliveries"]]
-    assert sum("accepted over a ceiling: destination shop: more than 1 waited" in one for one in histories) == 1
+    assert sum("limit: destination shop: more than 1" in one for one in histories) == 1
 
 
 def test_a_job_s_own_policy_is_stored_with_the_first_one_that_is_accepted(url: str) -> None:

@@ -203,7 +203,7 @@ def test_a_refused_credential_keeps_the_others_back_until_it_is_mended(
             async with working(app):
                 await until(lambda: "opened" in whats(app, gate))
                 first = next(one for one in ids if seen(app, one).attempt)
-                named = "its credential is refused: Authorization from env:ACME_TOKEN"
+                named = "rejected: Authorization from env:ACME_TOKEN"
                 await until(lambda: named in Insight(app.ledger).why(first).text)  # unless it is the one that tries
                 assert named in history(app, gate)[0][1]
                 monkeypatch.setenv("ACME_TOKEN", "Bearer new")

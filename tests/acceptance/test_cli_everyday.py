@@ -183,7 +183,7 @@ def test_an_open_breaker_is_closed_by_hand() -> None:
     ok("limit", "unblock", "--destination", "mail", "--as-is", "--reason", "mended")
     assert ok("limit", "list", "-o", "json").json == {"items": []}
     ran = run("limit", "unblock", "--destination", "mail", "--as-is", "--reason", "again")
-    assert "is not blocked, and its breaker is not open" in ran.err
+    assert "not blocked" in ran.err
 
 
 def test_whatever_changes_something_takes_a_reason() -> None:

@@ -135,7 +135,7 @@ def test_destinations_of_one_name_are_told_apart_wherever_gates_are_listed() -> 
         assert table.count(called) == 1
         assert f"{called}is paused by" in status
     again = run("pause", "--destination", "dok", "--tenant", "two", *WHY)
-    assert again.err.startswith("error: destination dok of tenant two is paused already")
+    assert again.err.startswith("error: destination dok of tenant two is already paused")
 
 
 @pytest.mark.promise("gates-by-name")

@@ -207,7 +207,7 @@ def test_of_doubts_the_gate_is_asked_that_is_paused(folder: Path) -> None:
         (["pause", "--reason", "x"], 2, "no gate is named"),
         (["pause", "--all", "--tenant", "a", "--reason", "x"], 2, "more than one gate"),
         (["pause", "--all", "--reason", "x", "--for", "soon"], 2, "--for is not a duration"),
-        (["pause", "--all", "--reason", "x", "--for", "0s"], 2, "longer"),
+        (["pause", "--all", "--reason", "x", "--for", "0s"], 2, "greater than zero"),
         (["pause", "--all", "--reason", "x", "--age", "slow"], 2, "age"),
         (["resume", "--all"], 2, "reason"),
         (["resume", "--all", "--reason", "x"], 1, "not paused"),
@@ -228,7 +228,7 @@ def test_a_second_pause_says_by_whom_and_replaces_on_request(folder: Path) -> No
     ok("pause", "--all", "--reason", "first", "--actor", "ada", "--for", "1h")
     ran = run("pause", "--all", "--reason", "second", "-o", "json")
     assert ran.code == 6
-    assert "paused already, by ada since" in ran.error["message"]
+    assert "paused by ada since" in ran.error["message"]
     assert "first" in ran.error["message"]
     assert "--replace" in ran.error["hint"]
     ok("pause", "--all", "--reason", "second", "--replace")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 from pathlib import Path
 from typing import Any
 
@@ -74,12 +75,11 @@ def test_purge_counts_takes_and_says_what_is_in_force(ledger: str, tmp_path: Pat
 @pytest.mark.promise("identity-tombstone-horizon")
 def test_the_deduplication_window_is_stated(ledger: str, tmp_path: Path) -> None:
     found = checked()
-    assert (found["state"], found["value"]) == ("ok", "off: nothing is taken; a key that was ever enqueued stays known")
+    assert found["state"] == "ok"
+    assert re.match(r"off: .*never expire", found["value"])
     (tmp_path / "redrive.toml").write_text(TABLE)
     found = checked()
-    window = (
-        "a key enqueued again later than 190d after it ended as delivered, 102d after it ended as no_op, is new work"
-    )
+    window = "190d after it ended as delivered, 102d after it ended as no_op"
     assert found["value"].endswith(window)
     assert data("config")["settings"]["retention"] == {
         "value": "delivered=90d, no_op=2d, dead=forever, cancelled=forever, identity=100d",

@@ -138,7 +138,7 @@ def test_an_async_scoped_session_is_an_async_session(app: Redrive, url: str) -> 
             assert (await app.enqueue_async("job", key=1, connection=session)).created is created
             assert (await app.publish_async("order.paid", {}, event_id=1, connection=session)).created is created
             await end()
-        with pytest.raises(InvalidInput, match="this is an async connection"):
+        with pytest.raises(InvalidInput, match="synchronous method"):
             app.enqueue("job", key=2, connection=session)
         await session.remove()
         await engine.dispose()

@@ -171,7 +171,7 @@ def test_an_answer_that_was_lost_after_the_effect_leaves_one_effect_over_a_redri
         assert connection.execute(text("SELECT cents FROM payment")).all() == [(4200,)]
     told = ok("delivery", "timeline", payment).out
     assert "receiver reported duplicate" in told
-    assert re.search(r"generation 1 opened: .*, policy \d+", " ".join(told.split()))
+    assert re.search(r"generation 1: .*, policy \d+", " ".join(told.split()))
     engine.dispose()
 
 

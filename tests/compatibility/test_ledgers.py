@@ -77,7 +77,7 @@ def check(release: str, description: str, url: str) -> None:
 
 def is_doubt(text: str, before: dict[str, Any]) -> bool:
     """Earlier releases said wrongly that no exception which nobody classified had taken effect."""
-    told = text.endswith(("ambiguous was False, and is True", "; an effect may exist all the same'"))
+    told = text.endswith("ambiguous was False, and is True")
     found = re.match(r"the ledger\.(?:dead\[(\d+)\]|(dlv_\w+))\.", text) if told else None
     if found is None:
         return False

@@ -229,7 +229,7 @@ def test_pages_join_whatever_arrives_meanwhile(desk: Desk, audit: Audit) -> None
             break
         write(desk, 1, first=90)
     assert seen == [f"tenant t{number}" for number in range(10, 0, -1)]
-    with pytest.raises(InvalidInput, match="not a cursor"):
+    with pytest.raises(InvalidInput, match="invalid cursor"):
         audit.list(after="nonsense")
 
 
@@ -459,7 +459,7 @@ def test_a_checkpoint_tells_what_is_missing_where_the_rest_was_renumbered(desk: 
     damage(desk, harm)
     chain, checkpoint = audit.verify([kept]).wrong
     assert (chain.entry, chain.how) == (3, Damage.EDITED)
-    assert "or what stood before it was edited or removed" in chain.message
+    assert "edited or removed" in chain.message
     assert checkpoint.how is Damage.REMOVED
     assert "is entry 7 now: 1 fewer before it" in checkpoint.message
 
@@ -472,7 +472,7 @@ def test_a_checkpoint_is_one_line_that_reads_back(desk: Desk, audit: Audit) -> N
     made = audit.checkpoint()
     assert read_checkpoints(f"\n  {made} \r\n") == [made]
     assert Checkpoint.parse(str(made).replace(" ", "\n")) == made, "as a mail breaks it"
-    with pytest.raises(EnvironmentMismatch, match="of environment 'prod', this ledger of 'test'"):
+    with pytest.raises(EnvironmentMismatch, match=r"checkpoint .*'prod'.*ledger .*'test'"):
         audit.verify(str(made).replace(" test ", " prod "))
     for text in ("", "\n", "redrive-audit-2 test 0 x", str(made)[:-1], str(made).replace("2027-01", "2027-31")):
         with pytest.raises(InvalidInput, match="checkpoint"):

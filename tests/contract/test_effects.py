@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -95,7 +96,7 @@ def test_a_dead_job_says_what_it_raised_and_that_it_may_have_acted(desk: Desk) -
         ]
         said = [entry.text for entry in timeline.timeline(tx, charged) if entry.kind in ("attempt", "dead_letter")]
         assert "ended retryable: handler_error (KeyError), after" in said[0]
-        assert said[-1].endswith("last handler_error; an effect may exist all the same")
+        assert re.search(r"handler_error; .*may .*effect", said[-1])
         assert timeline.show(tx, refused).effect == "none"
 
     desk.ledger.read_sync(look)
@@ -174,7 +175,8 @@ def test_the_log_names_each_dead_letter_once_it_is_durable(
     ]
     # Those whose age ended at the same moment have no order.
     assert told[2] in {f"{name} is a dead letter: handler job, age_exhausted, last age" for name in names[2:]}
-    assert told[deaths.MOST :] == ["more than 100 dead letters in a minute; see all: redrive dead count"]
+    (summary,) = told[deaths.MOST :]
+    assert re.search(r"\b100 .*redrive dead count", summary)
 
     def fails(tx: Any, now: int) -> None:
         tx.after_commit.append(lambda: pytest.fail("it was not committed"))

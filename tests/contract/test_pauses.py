@@ -210,7 +210,7 @@ def test_a_pause_ends_by_itself(desk: Office) -> None:
 def test_what_is_paused_is_not_paused_again_by_mistake(desk: Office) -> None:
     desk.enqueue("a")
     first = desk.pause(TENANT, for_us=HOUR)
-    with pytest.raises(Conflict, match=r"paused already, by ada since 2027-.*until 2027-.*: maintenance"):
+    with pytest.raises(Conflict, match=r"paused by ada since 2027-.*until 2027-.*: maintenance"):
         desk.pause(TENANT, for_us=2 * HOUR)
     desk.pause(OTHER)
     desk.pass_time(MINUTE)

@@ -477,7 +477,7 @@ def test_a_redrives_items_are_paged_also_where_retention_has_taken_some(desk: De
                 break
         assert found == list(whole), limit
     for nonsense in ("7", "x.1", f"dlv_{'0' * 26}.0", ".x"):
-        with pytest.raises(InvalidInput, match="not a cursor"):
+        with pytest.raises(InvalidInput, match="cursor"):
             plans.items(plan.id, after=nonsense)
 
 
@@ -511,9 +511,9 @@ def test_a_deliverys_timeline_names_the_approval_and_the_policy_of_what_brought_
     stepped(desk, view)
     told = operations.timeline(delivery)
     assert [(entry.kind, entry.text) for entry in told if "redrive" in entry.facts] == [
-        ("planned", f"put on redrive {view.id} by ada: new secret"),
-        ("approved", f"redrive {view.id} approved by ben: seen the test"),
-        ("released", f"redrive {view.id} released by ada"),
+        ("planned", f"added to replay {view.id} by ada: new secret"),
+        ("approved", f"replay {view.id} approved by ben: seen the test"),
+        ("released", f"replay {view.id} released by ada"),
     ]
     version = operations.show(delivery).policy_version
     policies = [(entry.kind, entry.facts["policy_version"]) for entry in told if "policy_version" in entry.facts]

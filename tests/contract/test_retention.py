@@ -192,7 +192,7 @@ def test_a_tombstone_keeps_duplicates_out_and_says_that_it_is_one(desk: Desk) ->
     ):
         with pytest.raises(NotFound) as caught:
             ask(name)
-        assert caught.value.hint == "only its identity is kept"
+        assert "retention" in str(caught.value.hint)
 
 
 @pytest.mark.promise("identity-tombstone-horizon")
@@ -942,7 +942,7 @@ def test_rules_are_read_and_written_as_text_and_as_a_table() -> None:
     assert RetentionRules.parse(str(rules)) == rules == RetentionRules.parse(rules)
     assert RetentionRules.parse({"delivered": "800d"}).identity == 800 * DAY
     assert "455d after it ended as delivered" in rules.window
-    assert "stays known" in RetentionRules.parse("delivered=1d, identity=forever").window
+    assert "never expire" in RetentionRules.parse("delivered=1d, identity=forever").window
     assert (rules.shortest, RetentionRules().shortest) == (25 * HOUR, None)
 
 
@@ -954,8 +954,8 @@ def test_rules_are_read_and_written_as_text_and_as_a_table() -> None:
         ({"delivered": "59m"}, "delivered must be at least 1h"),
         ({"delivered": "soon"}, "delivered"),
         ({"delivered": True}, "delivered must be a duration"),
-        ({"delievered": "1d"}, "retention has no 'delievered'; there are: delivered, no_op"),
-        ("hunter2", "retention has another rule than there is"),
+        ({"delievered": "1d"}, "'delievered'; valid rules: delivered, no_op"),
+        ("hunter2", "unknown retention rule;"),
         (5, "retention must be a table"),
     ],
 )

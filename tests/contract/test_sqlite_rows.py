@@ -81,7 +81,7 @@ def test_a_row_that_cannot_be_reaped_stops_no_other(
     states = [asyncio.run(subject.state(seq)).disposition.label for seq in seqs]
     assert states == ["leased"] * 3 + ["waiting"] * 2
     (error,) = [record for record in caplog.records if record.levelno == logging.ERROR]
-    assert f"delivery {seqs[0]} cannot be reaped" in error.getMessage()
+    assert f"expire delivery {seqs[0]} " in error.getMessage()
     again = asyncio.run(subject.reap(2, [0.0], [JOB]))
     assert (again.expired_leases, again.more) == (0, False), "and nobody spins on them"
 

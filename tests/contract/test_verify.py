@@ -607,7 +607,7 @@ def test_the_clock_is_not_repaired_under_a_running_worker(desk: Desk) -> None:
     desk.enqueue("a")
     desk.change("UPDATE worker SET host = ?, seen_at = ? WHERE name = 'running'", socket.gethostname(), desk.now)
     desk.now -= HOUR
-    with pytest.raises(Conflict, match="would bring the old time back"):
+    with pytest.raises(Conflict, match="still running"):
         repair_clock(desk.ledger, "ada")
     assert desk.ledger.clock.estimate() >= desk.now + HOUR, "refused: nothing was changed"
     assert repair_clock(desk.ledger, "ada", force=True).after_at == desk.now

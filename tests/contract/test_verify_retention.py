@@ -90,7 +90,7 @@ def test_a_delivery_that_is_whole_was_not_taken(desk: Desk) -> None:
     desk.kill([OK], seq)
     purging(desk, ("UPDATE @identity SET purged_at = ? WHERE seq = ?", desk.now, seq))
     ((rule, message),) = found(verify(desk.ledger))
-    assert (rule, "still there" in message) == ("identity", True)
+    assert (rule, "still exists" in message) == ("identity", True)
 
 
 @pytest.mark.promise("retention-verified")
@@ -125,7 +125,7 @@ def test_no_payload_is_taken_under_a_delivery(desk: Desk) -> None:
     desk.publish("e1", ["dst_1"])
     empty(desk)
     ((rule, message),) = found(verify(desk.ledger))
-    assert (rule, "0 bytes and 1 deliveries are there" in message) == ("event", True)
+    assert (rule, "0 bytes and 1 deliveries" in message) == ("event", True)
 
 
 @pytest.mark.promise("retention-verified")
@@ -134,7 +134,7 @@ def test_fewer_deliveries_than_the_fan_out_need_a_tombstone_and_more_are_never_r
     for table in ("delivery", "delivery_state", "identity"):
         purging(desk, (f"DELETE FROM @{table} WHERE seq = ?", one))
     ((rule, message),) = found(verify(desk.ledger))
-    assert (rule, "fanned out to 2, and has 1" in message) == ("event", True)
+    assert (rule, "2 destinations but has 1" in message) == ("event", True)
     purge(desk, other)
     assert found(verify(desk.ledger)) == []
     desk.publish("e2", ["dst_3"])
@@ -142,4 +142,4 @@ def test_fewer_deliveries_than_the_fan_out_need_a_tombstone_and_more_are_never_r
     hashed = ("payload_hash",) if desk.dialect != "sqlite" else ()
     columns = ", ".join((columns, *hashed))
     purging(desk, (f"INSERT INTO @delivery (seq, {columns}) SELECT 77, {columns} FROM @delivery",))
-    assert any("fanned out to 1, and has 2" in message for _, message in found(verify(desk.ledger)))
+    assert any("1 destinations but has 2" in message for _, message in found(verify(desk.ledger)))

@@ -35,13 +35,19 @@ def session_of(connection: Any) -> Any:
 def await_it() -> InvalidInput:
     """Build the error for an async connection passed to a synchronous method."""
     return InvalidInput(
-        "this is an async connection", param="connection", hint="await the method whose name ends in _async"
+        "an async connection was passed to a synchronous method",
+        param="connection",
+        hint="await the method whose name ends in _async",
     )
 
 
 def not_async() -> InvalidInput:
     """Build the error for a synchronous connection passed to an async method."""
-    return InvalidInput("this is not an async connection", param="connection", hint="call the method without _async")
+    return InvalidInput(
+        "this method is async, but its argument is not an async connection",
+        param="connection",
+        hint="call the method without _async",
+    )
 
 
 def no_transaction(hint: str) -> InvalidInput:
@@ -64,7 +70,7 @@ def check_django(connection: Any, vendor: str) -> bool:
         return False
     connection.ensure_connection()
     if not connection.in_atomic_block and connection.get_autocommit():
-        raise no_transaction("open one: with transaction.atomic(): ...")
+        raise no_transaction("wrap the call in: with transaction.atomic(): ...")
     return True
 
 

@@ -49,7 +49,7 @@ def schema(known: Sequence[Migration], version: int) -> Iterator[Finding]:
         return
     todo, held = lacking(known, version)
     newest = known[-1].version
-    shown = f"{version}, this release's newest is {newest}"
+    shown = f"{version} (the latest in this release is {newest})"
     if todo:
         yield failed("schema", shown, f"run: redrive migrate (pending: {', '.join(step.label for step in todo)})")
     elif version > newest:
@@ -64,7 +64,7 @@ def schema(known: Sequence[Migration], version: int) -> Iterator[Finding]:
 def retention(rules: RetentionRules | None) -> Finding:
     """Report the ledger retention periods and the resulting deduplication window."""
     if rules is None or rules.shortest is None:
-        return ok("retention", f"off: nothing is taken; {RetentionRules().window}")
+        return ok("retention", f"off: nothing is deleted; {RetentionRules().window}")
     return ok("retention", f"{rules}; {rules.window}")
 
 
@@ -76,4 +76,6 @@ def clock(difference_us: int, margin_us: int, which: str) -> Finding:
     value = f"{difference_us / 1e6:+.3f} s against {which} (±{margin_us / 1e6:.3f} s)"
     if abs(difference_us) - margin_us <= CLOCK_ALARM_US:
         return ok("clock", value)
-    return warning("clock", value, "let NTP set the clocks; leases and due times go by the ledger's, logs by this one")
+    return warning(
+        "clock", value, "synchronize the clocks with NTP; leases and due times use ledger time, but logs use host time"
+    )

@@ -55,7 +55,7 @@ def read(folder: Traversable, dialect: Dialect) -> dict[str, str]:
             if only not in (None, dialect):
                 continue
             if name in found:
-                raise ValueError(f"{file.name}: the statement {name} stands twice")
+                raise ValueError(f"{file.name}: the statement {name} is defined twice")
             found[name] = text if only or dialect == "postgres" else _for_sqlite(text)
     return found
 

@@ -260,9 +260,9 @@ def _item(entry: TimelineEntry, retry: TimelineEntry | None, now: int) -> Item:
         what = facts.get("event_type")
         return Item("", when, entry.at, "", "", f"Accepted for {what}" if what else "Accepted")
     if entry.kind in ("reserved", "leased"):
-        which = entry.text.partition(" reserved")[0]
+        which = entry.text.partition(" started")[0]
         by = f"by {facts['worker']}" if facts.get("worker") else ""
-        return Item("open", when, entry.at, "", "", f"{sentence(which)} reserved", small=by)
+        return Item("open", when, entry.at, "", "", f"{sentence(which)} started", small=by)
     if entry.kind == "attempt":
         return _ended(entry, retry, now)
     if entry.kind == "dead_letter":

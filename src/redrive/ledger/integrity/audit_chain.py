@@ -73,9 +73,9 @@ class Checkpoint:
             return cls(found[1], int(found[2]), utc_us(datetime.fromisoformat(found[3])), bytes.fromhex(found[4]))
         except ValueError:
             raise InvalidInput(
-                "this is no checkpoint of the audit",
+                "invalid audit checkpoint",
                 param="checkpoint",
-                hint="it is one line, as redrive audit checkpoint prints it",
+                hint="use the line printed by: redrive audit checkpoint",
             ) from None
 
 
@@ -111,7 +111,9 @@ def read_checkpoints(text: str) -> list[Checkpoint]:
             except InvalidInput as exc:
                 raise InvalidInput(f"line {number}: {exc.message}", param=exc.param, hint=exc.hint) from None
     if not found:
-        raise InvalidInput("there is no checkpoint", param="checkpoint", hint="redrive audit checkpoint prints one")
+        raise InvalidInput(
+            "the input contains no checkpoint", param="checkpoint", hint="create one with: redrive audit checkpoint"
+        )
     return found
 
 
@@ -133,7 +135,7 @@ def examine(
     for one in kept:
         if one.environment != ledger.environment:
             raise EnvironmentMismatch(
-                f"the checkpoint is of environment {one.environment!r}, this ledger of {ledger.environment!r}",
+                f"the checkpoint is for environment {one.environment!r}, but the ledger is for {ledger.environment!r}",
                 param="checkpoint",
             )
     digests: dict[int, bytes] = dict.fromkeys((one.entry for one in kept), GENESIS)
@@ -178,7 +180,7 @@ def _span(first: int, last: int) -> str:
 def _diagnosed(ledger: Ledger, last: int, previous: bytes, number: int, row: list[Any], digest: bytes) -> Wrong:
     """Classify the tampering when an entry does not chain to its predecessor ``last``."""
     if number < 1:
-        return Wrong(number, Damage.INSERTED, f"entry {number:,} was put in: the first one is 1")
+        return Wrong(number, Damage.INSERTED, f"entry {number:,} was inserted: numbering starts at 1")
     if number != last + 1:
         return Wrong(last + 1, Damage.REMOVED, f"{_span(last + 1, number - 1)} missing")
     after = 0 if audit_digest(GENESIS, *row) == digest else None  # this entry's original predecessor
@@ -191,10 +193,12 @@ def _diagnosed(ledger: Ledger, last: int, previous: bytes, number: int, row: lis
     if after is not None and after > number:
         return Wrong(number, Damage.REORDERED, f"entry {number:,} was moved: it was written after entry {after:,}")
     if after is not None:
-        return Wrong(after + 1, Damage.INSERTED, f"{_span(after + 1, last)} not redrive's: put in later")
+        return Wrong(after + 1, Damage.INSERTED, f"{_span(after + 1, last)} not in the original chain: inserted later")
     if following is not None:
-        return Wrong(number, Damage.INSERTED, f"{_span(number, following - 1)} not redrive's: put in later")
-    return Wrong(number, Damage.EDITED, f"entry {number:,} was edited, or what stood before it was edited or removed")
+        return Wrong(
+            number, Damage.INSERTED, f"{_span(number, following - 1)} not in the original chain: inserted later"
+        )
+    return Wrong(number, Damage.EDITED, f"entry {number:,} was edited, or an earlier entry was edited or removed")
 
 
 def _contradicted(
@@ -215,8 +219,8 @@ def _contradicted(
             how, many = (Damage.REMOVED, "fewer") if now < one.entry else (Damage.INSERTED, "more")
             return Wrong(good + 1, how, f"{was} is entry {now:,} now: {abs(one.entry - now):,} {many} before it")
         if last < one.entry:
-            text = f"{_span(last + 1, one.entry)} missing from the end: the checkpoint of {iso(one.at)} has seen more"
+            text = f"{_span(last + 1, one.entry)} missing from the end, according to the checkpoint of {iso(one.at)}"
             return Wrong(last + 1, Damage.TRUNCATED, text)
-        text = f"{was} is another now: the chain was written anew from entry {good + 1:,} on, or later"
+        text = f"{was} has changed: the chain was rewritten from entry {good + 1:,} or later"
         return Wrong(good + 1, Damage.REWRITTEN, text)
     return None

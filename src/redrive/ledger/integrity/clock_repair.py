@@ -46,9 +46,9 @@ def repair_clock(ledger: Ledger, actor: str, reason: str | None = None, *, force
         running = [] if force else [pid for pid in _running(tx, now) if pid != os.getpid() and _alive(pid)]
         if running:
             raise Conflict(
-                f"{len(running)} worker process(es) still run and would bring the old time back",
+                f"{len(running)} worker process(es) are still running and would undo the clock repair",
                 param="workers",
-                hint="stop all workers, repair, and start them again",
+                hint="stop all workers, repair the clock, then restart them",
             )
         # The audit entry uses the old time, so that verification accepts all timestamps up to it.
         append_audit(tx, now, actor, CLOCK_REPAIRED, CLOCK, reason, str(now), str(host))

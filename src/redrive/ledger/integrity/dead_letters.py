@@ -36,7 +36,7 @@ def borne_out(
     }
     for name, value in want.items():
         if getattr(letter, name) != value:
-            yield Finding("dead_letter", f"{name} is {getattr(letter, name)!r}, the entries say {value!r}")
+            yield Finding("dead_letter", f"{name} is {getattr(letter, name)!r}, but the history implies {value!r}")
     spent = counted(attempts) == grant.max_attempts
     permanent = bool(attempts) and attempts[-1].outcome == OutcomeKind.PERMANENT
     believable = {
@@ -47,10 +47,10 @@ def borne_out(
         Cause.AGE_EXHAUSTED: not permanent,
     }
     if not believable.get(letter.cause, False):  # type: ignore[call-overload]
-        yield Finding("dead_letter", f"the attempts do not bear out the cause {letter.cause}")
+        yield Finding("dead_letter", f"the attempts are inconsistent with the cause {letter.cause}")
     if letter.state == (DeadLetterState.OPEN if brought_back else DeadLetterState.REDRIVEN):
         back = "was" if brought_back else "was not"
-        yield Finding("dead_letter", f"it is {letter.state}, and its delivery {back} brought back")
+        yield Finding("dead_letter", f"the dead letter is {letter.state}, but its delivery {back} replayed")
 
 
 def counted(attempts: Sequence[Attempt]) -> int:

@@ -100,27 +100,27 @@ class Fold:
             if grant.generation != number or (number and grant.parent != number - 1):
                 yield Finding("grant", f"generation {grant.generation} does not follow {number - 1}")
             elif number and grant.replay_id != identity.replay_id(facts.delivery_id, number):
-                yield Finding("grant", f"generation {number} carries another replay ID than its own")
+                yield Finding("grant", f"generation {number} has the wrong replay ID")
             if grant.policy_version not in self.policies:
-                yield Finding("policy", f"policy {grant.policy_version} is not on the ledger")
+                yield Finding("policy", f"policy {grant.policy_version} is missing from the ledger")
         policy = self.policies.get(facts.policy_version)
         if policy is not None:
             deadline = max(facts.first_due_at, facts.first_queued_at) + policy.max_age
             if (facts.max_attempts, facts.deadline_at) != (policy.max_attempts, deadline):
-                yield Finding("grant", "the first budget is not the one of its policy")
+                yield Finding("grant", "the initial retry budget does not match the delivery's policy")
         latest = self.grants[-1]
         want = (latest.generation, latest.max_attempts, self.e.deadline(latest))
         have = (state.generation, state.max_attempts, state.deadline_at)
         if have != want:
             names = ("generation", "max_attempts", "deadline_at")
             wrong = [f"{n} is {h}, not {w}" for n, h, w in zip(names, have, want, strict=True) if h != w]
-            yield Finding("grant", f"{', '.join(wrong)}, as generation {self.latest} was granted")
+            yield Finding("grant", f"the state does not match generation {self.latest}: {', '.join(wrong)}")
 
     def numbering(self) -> Iterator[Finding]:
         reached = 0
         for attempt in self.e.attempts:
             if not reached <= attempt.generation <= self.latest:
-                yield Finding("numbering", f"fence {attempt.fence} is of generation {attempt.generation}")
+                yield Finding("numbering", f"fence {attempt.fence} has out-of-order generation {attempt.generation}")
             reached = max(reached, attempt.generation)
         for generation, attempts in self.by_generation.items():
             numbers = [a.number for a in attempts]
@@ -129,11 +129,11 @@ class Fold:
         for grant in self.grants:
             count = counted(self.by_generation.get(grant.generation, ()))
             if count > grant.max_attempts:
-                text = f"{count} attempts in generation {grant.generation}, {grant.max_attempts} granted"
+                text = f"{count} attempts in generation {grant.generation}, but the maximum is {grant.max_attempts}"
                 yield Finding("budget", text)
         want = counted(self.current) + self.leased
         if self.state.attempt != want:
-            yield Finding("attempt", f"attempt is {self.state.attempt}, {want} were charged")
+            yield Finding("attempt", f"attempt is {self.state.attempt}, but the history implies {want}")
 
     def fence(self) -> Iterator[Finding]:
         before = 0
@@ -143,14 +143,14 @@ class Fold:
                 text = f"fence {a.fence} follows {before} with {a.deferrals} deferrals between"
                 yield Finding("fence", text)
             if started is not None and self.times.backwards(started, a.started_at):
-                yield Finding("fence", f"fence {a.fence} started before the fence below it")
+                yield Finding("fence", f"the attempt with fence {a.fence} started before the previous attempt")
             before, started = a.fence, a.started_at
         want = before + self.state.deferrals + self.leased
         if self.state.fence != want:
-            yield Finding("fence", f"fence is {self.state.fence}, {want} reservations are accounted for")
+            yield Finding("fence", f"fence is {self.state.fence}, but the history implies {want}")
         top = max((t.fence for t in self.e.transitions), default=0)
         if top > max(self.state.fence, want):
-            yield Finding("fence", f"a transition has fence {top}, which was never given out")
+            yield Finding("fence", f"a transition has fence {top}, which was never issued")
 
     def age(self) -> Iterator[Finding]:
         grants = {g.generation: g for g in self.grants}
@@ -164,7 +164,7 @@ class Fold:
                 yield Finding("age", f"attempt {a.number} scheduled a retry at or after the deadline")
         started = self.state.started_at
         if started is not None and started >= self.e.deadline(self.grants[-1], self.state.fence):
-            yield Finding("age", "the open attempt started at or after its deadline")
+            yield Finding("age", "the running attempt started at or after its deadline")
 
     def early(self) -> Iterator[Finding]:
         opened = {g.generation: g.opened_at for g in self.grants}
@@ -174,7 +174,7 @@ class Fold:
             yield from self._not_before(f"attempt {a.number}", a.fence, a.generation, a.started_at, before, opened)
             before = a
         if self.state.started_at is not None:
-            what, generation = "the open attempt", self.latest
+            what, generation = "the running attempt", self.latest
             started = self.state.started_at
             if self.times.backwards(self.state.available_at, started):
                 yield Finding("early", f"{what} started before {iso(self.state.available_at)}")
@@ -208,17 +208,17 @@ class Fold:
                 if final and a.next_at is not None:
                     yield Finding("terminal", f"attempt {a.number} ended {a.outcome} and scheduled a retry")
                 elif a.next_at is None and a is not attempts[-1]:
-                    text = f"attempt {a.number} of generation {generation} was the last, and others followed"
+                    text = f"attempt {a.number} of generation {generation} scheduled no retry, but others followed"
                     yield Finding("terminal", text)
                 elif a.outcome in AFTER_SUCCESS and generation < self.latest:
-                    yield Finding("terminal", f"generation {generation} succeeded, and another was opened")
+                    yield Finding("terminal", f"generation {generation} succeeded, but the delivery was replayed")
         for t in self.e.transitions:
             end = _ENDS.get(t.kind)
             if end is None:
                 continue
             after = [a for a in self.by_generation.get(t.generation, ()) if a.fence > t.fence]
             if after or (end is not Disposition.DEAD and t.generation < self.latest):
-                yield Finding("terminal", f"{t.kind} was the end, and more attempts or a generation followed")
+                yield Finding("terminal", f"{t.kind} is final, but another attempt or a replay followed")
 
     def _end(self, generation: int) -> Disposition | None:
         """Return a generation's final state according to its history, or None if it has not ended."""
@@ -236,12 +236,12 @@ class Fold:
 
     def disposition(self) -> Iterator[Finding]:
         if wrong := [generation for generation in sorted(self.withdrawn) if generation in self.by_generation]:
-            yield Finding("terminal", f"generation {wrong[0]} was taken back unbegun, and has attempts")
+            yield Finding("terminal", f"generation {wrong[0]} was withdrawn as unstarted, but has attempts")
         end = self._end(self.latest)
         want = end if end is not None else Disposition.LEASED if self.leased else Disposition.WAITING
         if self.state.disposition != want:
             shown = _word(self.state.disposition)
-            yield Finding("disposition", f"disposition is {shown}, the entries say {want.label}")
+            yield Finding("disposition", f"disposition is {shown}, but the history implies {want.label}")
 
     def dead_letter(self) -> Iterator[Finding]:
         letters = {letter.generation: letter for letter in self.e.dead}
@@ -252,9 +252,9 @@ class Fold:
             )
             letter = letters.pop(generation, None)
             if bad and letter is None:
-                yield Finding("dead_letter", f"generation {generation} ended badly and left no dead letter")
+                yield Finding("dead_letter", f"generation {generation} failed but has no dead letter")
             elif letter is not None and not bad:
-                yield Finding("dead_letter", f"generation {generation} has a dead letter and did not end badly")
+                yield Finding("dead_letter", f"generation {generation} has a dead letter but did not fail")
             elif letter is not None:
                 said: dict[str, object] = {}
                 if generation == self.latest:
@@ -263,7 +263,7 @@ class Fold:
                 attempts = self.by_generation.get(generation, [])
                 yield from borne_out(letter, grant, self.facts, attempts, said, brought_back=left)
         for generation in letters:
-            yield Finding("dead_letter", f"a dead letter of generation {generation}, which was never opened")
+            yield Finding("dead_letter", f"a dead letter refers to generation {generation}, which does not exist")
 
     def available(self) -> Iterator[Finding]:
         """Check ``available_at`` exactly if the history records it, or against a lower bound after deferrals."""
@@ -282,9 +282,9 @@ class Fold:
                 since = [t.at + MIN_DEFERRAL for t in self.deferred if t.fence > floor]
                 least = max([least, *since])
         if want is not None and have != want:
-            yield Finding("available", f"available_at is {iso(have)}, the entries say {iso(want)}")
+            yield Finding("available", f"available_at is {iso(have)}, but the history implies {iso(want)}")
         elif want is None and self.times.backwards(least, have):
-            yield Finding("available", f"available_at is {iso(have)}, before the wait that {iso(least)} ends")
+            yield Finding("available", f"available_at is {iso(have)}, but must be {iso(least)} or later")
 
     def _category(self) -> str | None:
         marks = [(a.fence, 0, a.category) for a in self.e.attempts]
@@ -348,7 +348,7 @@ class Fold:
         ):
             have = getattr(self.state, name)
             if have != want:
-                yield Finding(rule, f"{name} is {have!r}, the entries say {want!r}")
+                yield Finding(rule, f"{name} is {have!r}, but the history implies {want!r}")
 
     def deferrals(self) -> Iterator[Finding]:
         """Check the deferral counts. One entry covers consecutive deferrals up to the next entry's fencing token."""
@@ -362,12 +362,12 @@ class Fold:
         ends = [t.fence for t in runs[1:]] + [top]
         own = sum(end - t.fence for t, end in zip(runs, ends, strict=False) if t.category == Category.OWN_FAULT)
         if self.state.own_faults != own:
-            yield Finding("deferrals", f"own_faults is {self.state.own_faults}, the entries say {own}")
+            yield Finding("deferrals", f"own_faults is {self.state.own_faults}, but the history implies {own}")
 
     def _series(self, before: int, until: int) -> Iterator[Finding]:
         fences = [t.fence for t in self.deferred if before < t.fence < until]
         if until > before + 1 and (not fences or fences[0] != before + 1):
-            yield Finding("deferrals", f"the reservation with fence {before + 1} ended without an entry")
+            yield Finding("deferrals", f"the lease with fence {before + 1} ended without a history entry")
         if any(t.fence == before for t in self.deferred) and before:
             yield Finding("deferrals", f"fence {before} is both an attempt and a deferral")
 
@@ -375,11 +375,11 @@ class Fold:
         state = self.state
         columns = (state.leased_by, state.leased_until, state.started_at)
         if any(c is None for c in columns) and any(c is not None for c in columns):
-            yield Finding("lease", "the lease is half open")
+            yield Finding("lease", "only some of leased_by, leased_until and started_at are set")
         if state.started_at is None or state.leased_until is None:
             return
         if self.times.future(state.started_at):
-            yield Finding("lease", "the open attempt started in the future")
+            yield Finding("lease", "the running attempt has a start time in the future")
         if state.leased_until <= state.started_at:
             yield Finding("lease", "the lease ended before it began")
 
@@ -391,12 +391,12 @@ class Fold:
             if a.ended_at < a.started_at:
                 yield Finding("clock", f"attempt {a.number} ended before it started")
             if a.next_at is not None and self.times.backwards(a.ended_at, a.next_at):
-                yield Finding("clock", f"attempt {a.number} scheduled a retry into the past")
+                yield Finding("clock", f"attempt {a.number} scheduled a retry in the past")
         stored += [t.at for t in e.transitions] + [g.opened_at for g in e.generations]
         stored += [d.died_at for d in e.dead] + [at for _, at, _ in e.repeats]
         ahead = [at for at in stored if self.times.future(at)]
         if ahead:
-            yield Finding("clock", f"an entry of {iso(max(ahead))}, ledger time is {iso(self.times.now)}")
+            yield Finding("clock", f"an entry is dated {iso(max(ahead))}, but ledger time is {iso(self.times.now)}")
 
     def repeats(self) -> Iterator[Finding]:
         listed = self.e.repeats
@@ -409,7 +409,7 @@ class Fold:
             or duplicate > duplicates
             or len(listed) - duplicate > conflicts
         ):
-            text = f"repeats {numbers} are listed of {duplicates} duplicates and {conflicts} conflicts"
+            text = f"repeat rows {numbers} do not match the totals of {duplicates} duplicates and {conflicts} conflicts"
             yield Finding("repeat", text)
 
 

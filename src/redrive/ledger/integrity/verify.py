@@ -217,7 +217,7 @@ def _policies(tx: Tx, found: _Found | None = None) -> dict[int, Policy]:
                 found.add(None, "policy", f"policy {version} cannot be read: {exc}")
             continue
         if found is not None and policy.version != version:
-            found.add(None, "policy", f"policy {version} holds the contents of {policy.version}")
+            found.add(None, "policy", f"policy {version} was modified: its contents hash to {policy.version}")
     return policies
 
 
@@ -278,13 +278,13 @@ def _payloads(tx: Tx, part: _Chunk) -> None:
         if shared and facts.content_type == facts.event_content_type:
             # A shared event payload is hashed only once, in _events.
             if facts.event_hash != known[1]:
-                part.broken[seq] = "the event's payload is not what its identity was derived with"
+                part.broken[seq] = "the event's payload hash differs from the delivery's payload hash"
         elif not shared or facts.event_hash is not None:
             lengths.append((seq, facts.payload_length))
     for span in _batches(lengths):
         for seq, content_type, payload in tx.rows(sql("verify_payload"), span):
             if seq in part.identities and payload_hash(content_type, payload) != part.identities[seq][1]:
-                part.broken[seq] = "the payload is not what its hash says"
+                part.broken[seq] = "the payload does not match its hash"
 
 
 def _check(part: _Chunk, found: _Found) -> int:
@@ -311,9 +311,9 @@ def _check(part: _Chunk, found: _Found) -> int:
         if part.identities[seq][0] != facts.delivery_id:
             found.add(name, "identity", "identity and delivery disagree about the delivery ID")
         if seq in part.purged:
-            found.add(name, "identity", f"retention took it at {iso(part.purged[seq])}, and it is still there")
+            found.add(name, "identity", f"the delivery is marked as purged at {iso(part.purged[seq])} but still exists")
         if facts.event_seq is not None and facts.event_hash is None:
-            found.add(name, "event", f"its event {facts.event_seq} is not on the ledger")
+            found.add(name, "event", f"event {facts.event_seq} is missing from the ledger")
         if seq in part.broken:
             found.add(name, "payload", part.broken[seq])
         entries = Entries(
@@ -358,7 +358,7 @@ def _orphans(tx: Tx, after: bytes, chunk: int, found: _Found) -> tuple[bytes | N
         if known is not None and known != raw:
             found.add(to_text("dlv", raw), "identity", "identity and delivery disagree about the delivery ID")
         elif known is None and purged_at is None:
-            found.add(to_text("dlv", raw), "identity", f"delivery {seq} has an identity, and no delivery")
+            found.add(to_text("dlv", raw), "identity", f"delivery {seq} has an identity row but no delivery row")
         tombstones += purged_at is not None
     return (rows[-1][0] if rows else None), tombstones
 
@@ -375,18 +375,18 @@ def _events(tx: Tx, after: int, chunk: int, found: _Found) -> int:
         if purged_at is None:
             hashes[number] = digest, name
         elif length or deliveries:
-            text = f"{name}: retention took its payload, and {length} bytes and {deliveries} deliveries are there"
+            text = f"{name} is marked as purged but still has {length} bytes and {deliveries} deliveries"
             found.add(None, "event", text)
         # Retention deletes deliveries individually, and deletes the payload with the last one.
         if fan_out != deliveries and not (fan_out > deliveries and (taken or purged_at is not None)):
-            found.add(None, "event", f"{name} was fanned out to {fan_out}, and has {deliveries} deliveries")
+            found.add(None, "event", f"{name} was fanned out to {fan_out} destinations but has {deliveries} deliveries")
         if times.future(accepted_at):
-            found.add(None, "clock", f"{name} is of {iso(accepted_at)}, ledger time is {iso(times.now)}")
+            found.add(None, "clock", f"{name} is dated {iso(accepted_at)}, but ledger time is {iso(times.now)}")
     for span in _batches([(row[0], row[3]) for row in rows]):
         for number, content_type, payload in tx.rows(sql("verify_event_payload"), span):
             digest, name = hashes.get(number, (None, ""))
             if digest is not None and payload_hash(content_type, payload) != digest:
-                found.add(None, "payload", f"{name}: the payload is not what its hash says")
+                found.add(None, "payload", f"{name}: the payload does not match its hash")
     return int(rows[-1][0]) if rows else 0
 
 
@@ -409,7 +409,7 @@ def _receiver_duplicates(before: dict[str, int], flagged: dict[str, int], after:
     for name in sorted(flagged.keys() | after.keys()):
         low, count, high = before.get(name, 0), flagged.get(name, 0), after.get(name, 0)
         if not low <= count <= high:
-            text = f"{high} attempts of {name} are counted as duplicates by its receiver, {count} say so"
+            text = f"the duplicate counter of {name} is {high}, but {count} attempts are flagged as duplicates"
             found.add(None, "receiver_duplicate", text)
 
 
@@ -418,4 +418,4 @@ def _audit(ledger: Ledger, found: _Found) -> None:
         found.add(None, "audit", wrong.message)
     times, latest = ledger.read_sync(lambda tx: (_times(tx), tx.rows(sql("verify_latest"))[0][0]))
     if times.future(latest):
-        found.add(None, "clock", f"a worker or audit row is of {iso(latest)}, ledger time is {iso(times.now)}")
+        found.add(None, "clock", f"a worker or audit row is dated {iso(latest)}, but ledger time is {iso(times.now)}")

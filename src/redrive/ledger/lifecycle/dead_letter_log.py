@@ -33,7 +33,7 @@ class Deaths:
             delivery = to_text("dlv", delivery_id)
             _log.warning("%s is a dead letter: handler %s, %s, last %s", delivery, handler, cause, last)
         elif told == MOST + 1:
-            _log.warning("more than %d dead letters in a minute; see all: redrive dead count", MOST)
+            _log.warning("more than %d dead letters in a minute; for totals, run: redrive dead count", MOST)
 
 
 DEATHS: Final = Deaths()

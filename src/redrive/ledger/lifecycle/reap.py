@@ -102,7 +102,7 @@ def _each(tx: Tx, select: str, by: int, limit: int, act: Callable[[int, Row], No
                 if not (isinstance(exc, RedriveError) or tx.refused(exc)):
                     raise
                 if not refused:
-                    _log.error("delivery %d cannot be reaped: %s", row[0], exc)
+                    _log.error("cannot expire delivery %d or its lease: %s", row[0], exc)
                 refused += 1
             else:
                 done += 1

@@ -70,4 +70,4 @@ def apply(tx: Tx, now: int, changed: Mapping[Gate, Change]) -> None:
         row = (int(gate.kind), gate.name, *numbers, None, 1, None, 0, origin, None, None if rate is None else now)
         tx.rows(sql("gate_limit_set"), row)
         if is_new and rate is not None:
-            gates.event(tx, now, gate, "slowed", f"it answers 429: {rate}")
+            gates.event(tx, now, gate, "slowed", f"rate limited (429): {rate}")

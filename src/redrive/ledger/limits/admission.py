@@ -99,18 +99,18 @@ def too_much(refusal: Refusal, done: str) -> TooMuchWaiting:
     """Build the error for a full queue. ``done`` is the verb for the hint: ``enqueued`` or ``published``."""
     gate, ceiling, waiting, needed, room = refusal[:5]
     shown = f"more than {ceiling:,}" if waiting > ceiling else f"{waiting:,}"
-    wait = "delivery waits" if shown == "1" else "deliveries wait"
+    wait = "delivery waiting" if shown == "1" else "deliveries waiting"
     adds = "" if needed == 1 else f", and this call would add {needed:,}"
-    text = f"no room for {gate.kind.label} {refusal.called}: {shown} {wait}, {ceiling:,} may{adds}"
+    text = f"queue depth limit reached for {gate.kind.label} {refusal.called}: {shown} {wait} (limit {ceiling:,}){adds}"
     if room is None:
-        hint = f"nothing was {done}; the call alone is more than may wait: split it"
+        hint = f"nothing was {done}; the batch alone exceeds the limit, so split it"
         return TooMuchWaiting(text, retry_after_s=None, param=gate.kind.label, hint=hint)
     seconds = room / 1e6
     again = f"{math.ceil(seconds):,} s"
     if refusal.opens_at is not None:
-        then = f"nothing starts there before {iso(refusal.opens_at)[:19]}Z: try again after that"
+        then = f"deliveries are paused or blocked until {iso(refusal.opens_at)[:19]}Z: try again after that"
     elif refusal.measured:
-        then = f"room is expected in about {again}: try again then"
+        then = f"capacity is expected in about {again}: try again then"
     else:
-        then = f"when there will be room is not known; try again in {again}"
+        then = f"the drain rate is not known; try again in {again}"
     return TooMuchWaiting(text, retry_after_s=seconds, param=gate.kind.label, hint=f"nothing was {done}; {then}")

@@ -29,4 +29,4 @@ def refused(tx: Tx, destination: str) -> str:
     ]
     if not sent:
         sent = [f"signed with {secret['ref']}" for secret in settings.get("secrets", ())]
-    return f"its credential is refused: {', '.join(sent) or 'none is configured'}"
+    return f"its credential was rejected: {', '.join(sent) or 'none is configured'}"

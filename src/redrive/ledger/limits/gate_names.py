@@ -91,7 +91,7 @@ def destination(tx: Tx, name: str, tenant: str | None) -> list[Gate]:
         raise InvalidInput(
             f"tenants {whose} each have a destination {name!r}",
             param="destination",
-            hint="give --tenant as well, or the destination's ID; what handlers call so is named with --as-is",
+            hint="add --tenant or use the destination's ID; for a job destination with this name, add --as-is",
         )
     if not found and (tenant is not None or name.startswith("dst_")):
         whose = "there is" if tenant is None else f"tenant {tenant!r} has"
@@ -99,7 +99,8 @@ def destination(tx: Tx, name: str, tenant: str | None) -> list[Gate]:
         raise NotFound(
             f"{whose} no destination {name!r}",
             param="destination",
-            hint=(f"did you mean {meant}? " if meant else "") + "redrive destination list shows them",
+            hint=(f"did you mean {meant}? " if meant else "")
+            + "to see all destinations, run: redrive destination list",
         )
     gates = [Gate(GateKind.DESTINATION, row.destination_id) for row in found]
     if tenant is None and not name.startswith("dst_"):

@@ -130,20 +130,22 @@ def place(
     Raises :class:`InvalidInput` for an invalid duration or scope name.
     """
     if for_us is not None and for_us <= 0:
-        raise InvalidInput("a pause lasts longer than that", param="for", hint="as in 2h or 90s")
+        raise InvalidInput(
+            "the pause duration must be greater than zero", param="for", hint="use a duration such as 2h or 90s"
+        )
     if (gate.kind is GateKind.ALL) != (gate.name == ""):
-        raise InvalidInput(f"a pause of a {gate.kind.label} needs its name", param="name")
+        raise InvalidInput(f"a name is required to pause a {gate.kind.label}", param="name")
     tx.rows(sql("gates_lock"))
     standing = _at(tx, gate)
     before: str | None = None
     if standing is not None and standing.in_force(now):
         if not replace:
-            until = "somebody resumes it" if standing.until_at is None else iso(standing.until_at)
+            until = "resumed" if standing.until_at is None else iso(standing.until_at)
             raise Conflict(
-                f"{names.called(tx, gate)} is paused already, by {standing.actor} since {iso(standing.paused_at)} "
+                f"{names.called(tx, gate)} is already paused by {standing.actor} since {iso(standing.paused_at)} "
                 f"until {until}: {standing.reason}",
                 param="gate",
-                hint="--replace puts this pause in its place; redrive resume ends it",
+                hint="use --replace to replace the existing pause, or end it with: redrive resume",
             )
         _end(tx, now, standing, now, actor, f"replaced: {reason}"[:1000])
         before = _pause_json(standing, placed_by=standing.actor)
@@ -178,7 +180,9 @@ def find(tx: Tx, now: int, gate: Gate) -> PauseView:
     standing = _at(tx, gate)
     if standing is None or not standing.in_force(now):
         raise NotFound(
-            f"{names.called(tx, gate)} is not paused", param="gate", hint="redrive status shows every pause in force"
+            f"{names.called(tx, gate)} is not paused",
+            param="gate",
+            hint="to see the active pauses, run: redrive status",
         )
     return standing
 
@@ -282,7 +286,7 @@ def give(tx: Tx, now: int, amounts: Mapping[Aging, int]) -> None:
         table = json.dumps([[row.seq, amount, row.generation, row.fence] for row, amount in amounts.items()])
         changed = len(tx.rows(sql("age_extend"), (table,)))
         if changed != len(amounts):
-            raise AssertionError(f"{changed} of {len(amounts)} ages were extended")
+            raise AssertionError(f"only {changed} of {len(amounts)} deadlines were extended")
         tx.run(sql("age_note"), (table, now))
 
 

@@ -254,7 +254,7 @@ def _is_number(text: str) -> bool:
 
 
 def _no_cursor() -> InvalidInput:
-    return InvalidInput("not a cursor of this search", param="after", hint="pass what the last page gave as next")
+    return InvalidInput("invalid cursor for this search", param="after", hint="pass the previous page's 'next' value")
 
 
 # --- dead letters -------------------------------------------------------------------------------------

@@ -22,16 +22,16 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.history import hold_of
 from redrive.ledger.tx import Row, Tx
 
-TOMBSTONE: Final = "only its identity is kept"
+TOMBSTONE: Final = "retention deleted it and kept only its ID, for deduplication"
 """The error hint for a purged delivery."""
 _FLAG_TEXT: Final = {
     "late": "after its lease had expired",
     "receiver_duplicate": "receiver reported duplicate",
-    "response_truncated": "response body cut short",
+    "response_truncated": "response body truncated",
     "confirmed": "confirmed without sending",
-    "closed_in_handler": "closed in the handler's own transaction",
+    "closed_in_handler": "recorded in the handler's own transaction",
     "ruled_out": "no earlier attempt had taken effect",
-    "told_to_wait": "told to wait, which costs no attempt",
+    "told_to_wait": "rate limited, does not count as an attempt",
 }
 
 
@@ -52,7 +52,7 @@ def missing(text_id: str) -> NotFound:
     return NotFound(
         f"no delivery {text_id.strip()} on this ledger",
         param="id",
-        hint="is it the right ledger and environment? redrive delivery list shows what there is",
+        hint="check the ledger and environment; to see deliveries, run: redrive delivery list",
     )
 
 
@@ -147,9 +147,9 @@ class _Timeline:
     def _repeats(self) -> None:
         for number, at, decided, path, producer in self.repeats:
             text = (
-                "enqueued again with the same payload: the first one stands"
+                "enqueued again with the same payload: ignored as a duplicate"
                 if decided == "duplicate"
-                else "enqueued again with another payload: refused as a conflict"
+                else "enqueued again with a different payload: rejected as a conflict"
             )
             self.add(
                 at,
@@ -181,7 +181,7 @@ class _Timeline:
         what = f"attempt {a.number} of {budget}"
         by = f" by {a.worker}" if a.worker else ""
         common = {"generation": a.generation, "fence": a.fence, "number": a.number}
-        self.add(a.started_at, "reserved", f"{what} reserved{by}", rank=0, attempt=a.id, worker=a.worker, **common)
+        self.add(a.started_at, "reserved", f"{what} started{by}", rank=0, attempt=a.id, worker=a.worker, **common)
         notes = [_FLAG_TEXT.get(flag, flag) for flag in a.flags]
         said = f" ({', '.join(notes)})" if notes else ""
         detail = f"{a.category}, {a.status}" if a.status is not None else a.category
@@ -224,8 +224,8 @@ class _Timeline:
         self.add(
             view.started_at,
             "leased",
-            f"attempt {view.attempt} of {view.max_attempts} reserved{by}, open; "
-            f"its lease runs until {iso(view.lease_expires_at)}",
+            f"attempt {view.attempt} of {view.max_attempts} started{by}, still running; "
+            f"its lease expires at {iso(view.lease_expires_at)}",
             fence=view.fence,
             rank=0,
             generation=view.generation,
@@ -251,13 +251,13 @@ class _Timeline:
         because = f": {reason}" if reason else ""
         who = f" by {actor}" if actor else ""
         if kind == "deferred":
-            text = f"put off at no charge: {category}"
+            text = f"deferred without using an attempt: {category}"
         elif kind == "interrupted":
-            text = f"returned before it started, at no charge: {category}"
+            text = f"requeued before it started, without using an attempt: {category}"
         elif kind == "expired":
-            text = f"the age budget ran out while it waited: {category}"
+            text = f"reached its maximum age while waiting: {category}"
         elif kind == "cancel_requested":
-            text = f"cancel requested{who}{because}; the open attempt decides"
+            text = f"cancel requested{who}{because}; the running attempt may still succeed"
         elif kind == "cancelled":
             text = f"cancelled{who}{because}"
         elif kind == "held":
@@ -267,19 +267,19 @@ class _Timeline:
         elif kind == "confirmed":
             text = f"closed{who}: it took effect{because}"
         elif kind == "withdrawn":
-            text = f"dead again as it was, without an attempt{who}{because}"
+            text = f"returned to the dead-letter queue without an attempt{who}{because}"
         elif kind == "discarded":
             text = f"closed{who} without another attempt{because}"
         elif kind == "corrected":
             text = f"corrected{who}{because}; the new delivery is {category}"
         elif kind == OVER_CEILING:
-            text = f"accepted over a ceiling{because}"
+            text = f"accepted above the queue depth limit{because}"
         elif kind == "age_extended":
-            text = f"its age stood still for {span(amount)} while it was paused: its deadline is that much later"
+            text = f"deadline extended by {span(amount)} for time spent paused"
         elif kind.startswith("late_"):
-            text = f"a late report was accepted: {kind[5:]} ({category})"
+            text = f"outcome reported after the lease ended, and accepted: {kind[5:]} ({category})"
         elif kind.startswith("evidence_"):
-            text = f"a late report is kept as evidence: {kind[9:]} ({category})"
+            text = f"outcome reported after the lease ended, and kept only as evidence: {kind[9:]} ({category})"
         else:
             text = f"{kind.replace('_', ' ')}{who}{because}"
         if count is not None and count > 1:
@@ -317,8 +317,8 @@ class _Timeline:
             gate = {"pause": pause.number if self.counted else None, "gate": pause.kind, "name": pause.name or None}
             called = f"destination {found[0][1]}" if found and pause.kind == "destination" else pauses.gate_of(pause)
             what = f"{called} paused by {pause.actor} since {iso(pause.paused_at)}"
-            what += " until somebody resumes it" if pause.until_at is None else f" until {iso(pause.until_at)}"
-            still = "; its age stands still meanwhile" if pause.age == "stop" else ""
+            what += " until resumed" if pause.until_at is None else f" until {iso(pause.until_at)}"
+            still = "; paused time does not count towards the maximum age" if pause.age == "stop" else ""
             self._aside(
                 under[0][0],
                 "paused",
@@ -370,7 +370,7 @@ class _Timeline:
         number, generation, state, cause, category, count, died_at, _ = row
         known = effect_of([a for a in self.attempts if a.generation <= generation], ())
         ambiguous = known.verdict is Verdict.IN_DOUBT
-        unsure = "; an effect may exist all the same" if ambiguous else ""
+        unsure = "; it may still have taken effect" if ambiguous else ""
         gone = category == Category.GONE and bool(self.tx.rows(sql("destination_gone"), (self.view.destination,))[0][0])
         disabled = "; 410 Gone disabled its destination" if gone else ""
         called = f"dead letter {number}" if self.counted else "dead letter"
@@ -395,7 +395,7 @@ class _Timeline:
         self.add(
             opened_at,
             "generation",
-            f"generation {generation} opened: up to {_attempts(budget)} until {iso(deadline)}",
+            f"replayed as generation {generation}: up to {_attempts(budget)} until {iso(deadline)}",
             fence=self._last_fence(generation - 1),
             rank=1 << 62,
             generation=generation,
@@ -410,9 +410,9 @@ class _Timeline:
         """Add entries for the planning, approval and release of a replay."""
         generation, redrive, planned_at, author, why, approved_at, approver, agreed, started_at, starter = row
         for kind, at, actor, reason, said in (
-            ("planned", planned_at, author, why, f"put on redrive {redrive} by {author}: {why}"),
-            ("approved", approved_at, approver, agreed, f"redrive {redrive} approved by {approver}: {agreed}"),
-            ("released", started_at, starter, None, f"redrive {redrive} released by {starter}"),
+            ("planned", planned_at, author, why, f"added to replay {redrive} by {author}: {why}"),
+            ("approved", approved_at, approver, agreed, f"replay {redrive} approved by {approver}: {agreed}"),
+            ("released", started_at, starter, None, f"replay {redrive} released by {starter}"),
         ):
             if at is not None:
                 self.add(

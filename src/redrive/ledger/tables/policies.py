@@ -23,7 +23,7 @@ def policy_of(tx: Tx, version: int) -> Policy:
     if policy is None:
         rows = tx.rows(sql("policy_find"), (version,))
         if not rows:
-            raise LedgerCorrupt(f"policy {version} is not on the ledger")
+            raise LedgerCorrupt(f"policy {version} is missing from the ledger")
         policy = Policy.from_spec(rows[0][0])
         if policy.version == version:  # never cache a modified row, which would affect other ledgers
             _known[version] = policy

@@ -63,7 +63,7 @@ class RetentionRules(Record):
             raise ConfigError(
                 f"retention: identity must be at least {_text(longest)}, as long as deliveries are kept",
                 param="retention",
-                hint="it is what keeps duplicates out after a delivery is gone",
+                hint="identity is how long idempotency keys are remembered after a delivery is deleted",
             )
 
     @classmethod
@@ -91,8 +91,8 @@ class RetentionRules(Record):
         given: dict[str, int | None] = {}
         for name, value in raw.items():
             if name not in names:
-                what = f"retention has no {name!r}" if told else "retention has another rule than there is"
-                raise ConfigError(f"{what}; there are: {', '.join(names)}", param="retention")
+                what = f"unknown retention rule {name!r}" if told else "unknown retention rule"
+                raise ConfigError(f"{what}; valid rules: {', '.join(names)}", param="retention")
             try:
                 given[name] = None if value == FOREVER else duration_us(value, name)
             except InvalidInput as exc:
@@ -127,12 +127,12 @@ class RetentionRules(Record):
     def window(self) -> str:
         """A description of the deduplication window that results from these rules."""
         if self.shortest is None:
-            return "a key that was ever enqueued stays known"
+            return "idempotency keys never expire"
         if self.identity is None:
-            return "a key that was ever enqueued stays known, also when its delivery is gone"
+            return "idempotency keys never expire, even after their deliveries are deleted"
         each = [(_text(kept + self.identity), d.label) for d in ENDED if (kept := self.of(d)) is not None]
         told = ", ".join(f"{text} after it ended as {label}" for text, label in each)
-        return f"a key enqueued again later than {told}, is new work"
+        return f"a delivery's idempotency key expires {told}"
 
     def __str__(self) -> str:
         return ", ".join(f"{name}={FOREVER if kept is None else _text(kept)}" for name, kept in self.items())
