@@ -159,7 +159,7 @@ def test_the_log_names_each_dead_letter_once_it_is_durable(
     desk: Desk, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(deaths.DEATHS, "_since", -60.0)  # its minute is over
-    monkeypatch.setattr(deaths.DEATHS, "_told", 0)  # and what is told here leaves the next tests theirs
+    monkeypatch.setattr(deaths.DEATHS, "_count", 0)  # and what is told here leaves the next tests theirs
     raised = desk.enqueue("raised")
     desk.kill([RAISED] * 3)
     refused = desk.enqueue("refused")

@@ -445,13 +445,13 @@ def test_a_run_looks_only_where_something_is_due(desk: Desk, monkeypatch: pytest
         ended(desk, f"d{n}", "delivered")
     desk.pass_time(2 * DAY)
     looks: list[tuple[int, int]] = []
-    look = purging._Run._look
+    look = purging._Run._scan
 
     def noting(run: purging._Run, after: int, last: int, limit: int) -> Any:
         looks.append((after, last))
         return look(run, after, last, limit)
 
-    monkeypatch.setattr(purging._Run, "_look", noting)
+    monkeypatch.setattr(purging._Run, "_scan", noting)
     assert purge(desk.ledger, RULES).delivered == 19
     assert len(looks) == 6
     looks.clear()

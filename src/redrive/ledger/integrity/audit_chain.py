@@ -154,10 +154,10 @@ def examine(
             numbers[digest] = number
         if number != last + 1 or audit_digest(previous, *row) != digest:
             more += first is not None
-            first = first or _diagnosed(ledger, last, previous, number, row, digest)
+            first = first or _classify_break(ledger, last, previous, number, row, digest)
         if number > 0:
             last, previous = number, digest
-    wrong = tuple(one for one in (first, _contradicted(kept, digests, numbers, last)) if one is not None)
+    wrong = tuple(one for one in (first, _checkpoint_mismatch(kept, digests, numbers, last)) if one is not None)
     end = Checkpoint(ledger.environment, last, ledger.estimate(), previous)
     return ChainReport(entries, wrong, more, None if wrong else str(end))
 
@@ -177,7 +177,7 @@ def _span(first: int, last: int) -> str:
     return f"entry {first:,} is" if first == last else f"entries {first:,} to {last:,} are"
 
 
-def _diagnosed(ledger: Ledger, last: int, previous: bytes, number: int, row: list[Any], digest: bytes) -> Wrong:
+def _classify_break(ledger: Ledger, last: int, previous: bytes, number: int, row: list[Any], digest: bytes) -> Wrong:
     """Classify the tampering when an entry does not chain to its predecessor ``last``."""
     if number < 1:
         return Wrong(number, Damage.INSERTED, f"entry {number:,} was inserted: numbering starts at 1")
@@ -201,7 +201,7 @@ def _diagnosed(ledger: Ledger, last: int, previous: bytes, number: int, row: lis
     return Wrong(number, Damage.EDITED, f"entry {number:,} was edited, or an earlier entry was edited or removed")
 
 
-def _contradicted(
+def _checkpoint_mismatch(
     kept: list[Checkpoint], digests: dict[int, bytes], numbers: dict[bytes, int], last: int
 ) -> Wrong | None:
     """Find the first checkpoint that does not match the chain, and classify the tampering.

@@ -27,7 +27,7 @@ from redrive.ledger.tables.policies import policy_of
 from redrive.ledger.tx import Params, Tx
 from redrive.process.failpoint import hit
 
-_MOST: Final = 2**63 - 1
+_MAX_BIGINT: Final = 2**63 - 1
 """Largest bigint. Retry-After is clamped to it so that a huge value cannot prevent recording the outcome."""
 
 
@@ -77,7 +77,7 @@ def _attempt_row(c: Closing, now: int, worker: int | None, next_at: int | None, 
         o.kind,
         o.category,
         o.status,
-        None if o.retry_after_us is None else min(max(o.retry_after_us, 0), _MOST),
+        None if o.retry_after_us is None else min(max(o.retry_after_us, 0), _MAX_BIGINT),
         next_at,
         c.deferrals,
         int(flags),
@@ -102,7 +102,7 @@ def close_one(tx: Tx, now: int, worker: int | None, c: Closing, row: StateRow | 
             # The delivery was claimed before its deadline had been extended for a pause.
             standing = standing._replace(deadline_at=row.deadline_at + lost)
             decision = decide(standing, c.outcome, policy, now, c.u, c.min_delay_us)
-        opened = _never_begun(tx, c.seq, row, decision)
+        opened = _replay_to_withdraw_to(tx, c.seq, row, decision)
         if opened is not None:
             decision = replace(decision, disposition=Disposition.DEAD, hold=Hold.NONE)
             _apply(tx, now, worker, c, row, decision, policy, buries=False)
@@ -115,7 +115,7 @@ def close_one(tx: Tx, now: int, worker: int | None, c: Closing, row: StateRow | 
     return _late(tx, now, c, row)
 
 
-def _never_begun(tx: Tx, seq: int, row: StateRow, decision: Decision) -> halting.Opened | None:
+def _replay_to_withdraw_to(tx: Tx, seq: int, row: StateRow, decision: Decision) -> halting.Opened | None:
     """Return the replay that an unattempted delivery must be withdrawn to, or None.
 
     This applies if the replay is halted or ended, or if the delivery has expired. The ledger is queried only when the

@@ -20,19 +20,19 @@ class Deaths:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._since = 0.0
-        self._told = 0
+        self._count = 0
 
     def tell(self, delivery_id: bytes, handler: str, cause: str, last: str) -> None:
         """Log a new dead letter. Call this after it is committed."""
         with self._lock:
             if time.monotonic() - self._since >= 60:
-                self._since, self._told = time.monotonic(), 0
-            self._told += 1
-            told = self._told
-        if told <= MOST:
+                self._since, self._count = time.monotonic(), 0
+            self._count += 1
+            count = self._count
+        if count <= MOST:
             delivery = to_text("dlv", delivery_id)
             _log.warning("%s is a dead letter: handler %s, %s, last %s", delivery, handler, cause, last)
-        elif told == MOST + 1:
+        elif count == MOST + 1:
             _log.warning("more than %d dead letters in a minute; for totals, run: redrive dead count", MOST)
 
 

@@ -55,7 +55,7 @@ def reap(
         )
         close_one(tx, now, worker, closing)
         if (row := state_of(tx, seq)) is not None:
-            _suspect(tx, seq, generation, row)
+            _mark_for_isolation(tx, seq, generation, row)
             whose.append((row.handler, row.destination))
 
     def aged(_: int, waiting: Row) -> None:
@@ -75,7 +75,7 @@ def reap(
     return Reaped(ended, ages - spared, more=limit in (ended, ages), lost=tuple(whose))
 
 
-def _suspect(tx: Tx, seq: int, generation: int, row: StateRow) -> None:
+def _mark_for_isolation(tx: Tx, seq: int, generation: int, row: StateRow) -> None:
     """Mark a delivery that may have crashed its worker to run in an isolated process next time.
 
     User code is isolated after the first lost worker. A webhook runs no user code, so it is isolated after the second.

@@ -40,7 +40,7 @@ def report(tx: Tx, now: int, worker: int, report: WorkerReport, rules: BreakerRu
     if tidies:
         for name in ("tenant_minutes_prune", "worker_minutes_prune"):
             tx.post(sql(name), (now - KEPT_US,))
-    troubled = _judged(tx, now, report.destinations, rules) if report.destinations else frozenset()
+    troubled = _update_destinations(tx, now, report.destinations, rules) if report.destinations else frozenset()
     if tidies:
         tx.post(sql("breaker_windows_prune"), (now - max(rules.window_us, SLOWEST_US),))
         counters.tidy(tx, now)
@@ -50,7 +50,7 @@ def report(tx: Tx, now: int, worker: int, report: WorkerReport, rules: BreakerRu
     return troubled
 
 
-def _judged(tx: Tx, now: int, tallies: Sequence[DestinationTally], rules: BreakerRules) -> frozenset[str]:
+def _update_destinations(tx: Tx, now: int, tallies: Sequence[DestinationTally], rules: BreakerRules) -> frozenset[str]:
     """Update circuit breakers and adaptive rate limits, and return the destinations whose breaker is not closed.
 
     All workers' results for a destination count from its first failure on any worker. Healthy destinations, the common
@@ -67,7 +67,8 @@ def _judged(tx: Tx, now: int, tallies: Sequence[DestinationTally], rules: Breake
     return frozenset(
         one.destination
         for one in told
-        if _move(tx, now, one, windows[one.destination], rules, opens=one.destination in opening) is not Breaker.CLOSED
+        if _update_breaker(tx, now, one, windows[one.destination], rules, opens=one.destination in opening)
+        is not Breaker.CLOSED
     )
 
 
@@ -93,7 +94,9 @@ def _opens(tx: Tx, now: int, destination: str, window: Window, rules: BreakerRul
     return found is None or bool(found.enabled)
 
 
-def _move(tx: Tx, now: int, one: DestinationTally, window: Window, rules: BreakerRules, *, opens: bool) -> Breaker:
+def _update_breaker(
+    tx: Tx, now: int, one: DestinationTally, window: Window, rules: BreakerRules, *, opens: bool
+) -> Breaker:
     """Apply a worker's results to a destination's circuit breaker and return the new state."""
     rows = tx.rows(sql("breaker_find"), (one.destination,))
     standing = BreakerState()

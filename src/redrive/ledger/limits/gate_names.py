@@ -19,7 +19,7 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
-_LOOKED: Final = 10_000
+_MAX_ROUTES: Final = 10_000
 """Maximum number of routes with waiting deliveries to scan."""
 
 
@@ -133,12 +133,12 @@ def seen(tx: Tx, gate: Gate) -> bool:
         return True
     if tx.rows(sql("gate_seen"), (int(gate.kind), gate.name))[0][0]:
         return True
-    return gate.kind is GateKind.HANDLER and gate.name in _awaited(tx)
+    return gate.kind is GateKind.HANDLER and gate.name in _waiting_handlers(tx)
 
 
-def _awaited(tx: Tx) -> set[str]:
+def _waiting_handlers(tx: Tx) -> set[str]:
     """Return the handlers with waiting deliveries, including handlers that no worker has ever registered."""
-    return {tx.rows(sql("route_name"), (route,))[0][0] for (route,) in tx.rows(sql("routes_waiting"), (_LOOKED,))}
+    return {tx.rows(sql("route_name"), (route,))[0][0] for (route,) in tx.rows(sql("routes_waiting"), (_MAX_ROUTES,))}
 
 
 def near(tx: Tx, gate: Gate, tenant: str | None = None) -> str | None:
@@ -147,6 +147,6 @@ def near(tx: Tx, gate: Gate, tenant: str | None = None) -> str | None:
         known = [row.name for row in registry.listed(tx, tenant)]
     else:
         known = [row[0] for row in tx.rows(sql("gate_names"), (int(gate.kind),))]
-        known += _awaited(tx) if gate.kind is GateKind.HANDLER else []
+        known += _waiting_handlers(tx) if gate.kind is GateKind.HANDLER else []
     close = difflib.get_close_matches(gate.name, [name for name in known if not name.startswith("dst_")], n=1)
     return close[0] if close else None

@@ -28,7 +28,7 @@ CONFIGURATION: Final = "configuration"
 ANSWERS: Final = "answers"
 """Origin of an adaptive rate limit derived from 429 responses. See :mod:`redrive.ledger.limits.adaptive_rate`."""
 LISTED: Final = 10_000
-_LONGER_US: Final = 1_000_000
+_MIN_EXTENSION_US: Final = 1_000_000
 """Minimum extension of a block that gets its own history entry."""
 
 
@@ -269,7 +269,7 @@ def set_limit(
     the change as ``limit.cleared``. Raises :class:`InvalidInput` if :func:`check` fails.
     """
     check(gate, limit)
-    limit = _filled(limit)
+    limit = _with_default_burst(limit)
     tx.rows(sql("gates_lock"))
     row = stored(tx, gate)
     before, whose = (Limit(), None) if row is None else (row.limit, row.origin)
@@ -341,16 +341,16 @@ def apply_configured(tx: Tx, now: int, limits: Mapping[Gate, Limit], *, actor: s
     """Apply the configured limits, except where an operator has overridden them. Idempotent."""
     for gate, limit in limits.items():
         check(gate, limit)
-    if not _amiss(tx, limits):
+    if not _config_changes(tx, limits):
         return  # the common case: avoid the lock, which would block claims
     tx.rows(sql("gates_lock"))
-    amiss = _amiss(tx, limits)
-    lock_rows(tx, amiss.keys())
-    for gate, limit in amiss.items():
+    changes = _config_changes(tx, limits)
+    lock_rows(tx, changes.keys())
+    for gate, limit in changes.items():
         set_limit(tx, now, gate, limit, actor=actor, origin=CONFIGURATION)
 
 
-def _amiss(tx: Tx, limits: Mapping[Gate, Limit]) -> dict[Gate, Limit]:
+def _config_changes(tx: Tx, limits: Mapping[Gate, Limit]) -> dict[Gate, Limit]:
     """Return the changes needed to match the configuration, skipping limits set by an operator."""
     known = {row.gate: row for row in _listed(tx) if row.origin not in (None, ANSWERS)}
     found = {gate: Limit() for gate, row in known.items() if row.origin == CONFIGURATION and gate not in limits}
@@ -359,12 +359,12 @@ def _amiss(tx: Tx, limits: Mapping[Gate, Limit]) -> dict[Gate, Limit]:
         if row is None:
             if not limit.empty:
                 found[gate] = limit
-        elif row.origin == CONFIGURATION and row.limit != _filled(limit):
+        elif row.origin == CONFIGURATION and row.limit != _with_default_burst(limit):
             found[gate] = limit
     return found
 
 
-def _filled(limit: Limit) -> Limit:
+def _with_default_burst(limit: Limit) -> Limit:
     """Return the limit as it is stored, with the default burst filled in."""
     if limit.rate is None or limit.burst is not None:
         return limit
@@ -403,7 +403,7 @@ def block(tx: Tx, now: int, gate: Gate, until: int, why: str) -> None:
     row = stored(tx, gate)
     before = 0 if row is None else row.blocked_until
     tx.post(sql("gate_block"), (int(gate.kind), gate.name, now, until, why))
-    if until > max(before, now) + (_LONGER_US if before > now else 0):
+    if until > max(before, now) + (_MIN_EXTENSION_US if before > now else 0):
         event(tx, now, gate, "blocked", why, until)
 
 

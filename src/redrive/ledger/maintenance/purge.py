@@ -31,7 +31,7 @@ PURGED: Final = "retention.purged"
 """Audit action for a purge that deleted something. The target is ``ledger``, and ``after`` has the counts."""
 
 _SPAN: Final = 2000
-_SETTLED: Final = DAY
+_MAX_TRANSACTION_US: Final = DAY
 """Minimum age of a span before its summary is stored. No producer's transaction is assumed to stay open this long."""
 _PARTS: Final = (
     "purge_attempt",
@@ -153,7 +153,7 @@ class _Run:
             if self.left <= 0:
                 self.more = True
                 return
-            span = _Span(self, after, self._look(after, last, _END))
+            span = _Span(self, after, self._scan(after, last, _END))
             yield from span.take()
             if not self.dry_run:
                 row = span.summary(last)
@@ -167,21 +167,21 @@ class _Run:
             if self.left <= 0:
                 self.more = True
                 return
-            rows = self._look(after, _END, _SPAN)
+            rows = self._scan(after, _END, _SPAN)
             due = [row for row in rows if row[2] <= self.youngest]
             span = _Span(self, after, due)
             yield from span.take()
-            if not self._goes_on([row[2] for row in rows], self.youngest):
+            if not self._should_continue([row[2] for row in rows], self.youngest):
                 return
             after = rows[-1][0]
-            recording = recording and len(due) == _SPAN and max(row[2] for row in due) <= self.now - _SETTLED
+            recording = recording and len(due) == _SPAN and max(row[2] for row in due) <= self.now - _MAX_TRANSACTION_US
             if recording:
                 row = span.summary(after)
                 # If a concurrent run has stored a span with different bounds, let it store the following spans too.
                 recording = self._write(lambda tx, now: tx.run(sql("retention_span_insert"), row)) > 0  # noqa: B023
                 yield
 
-    def _goes_on(self, accepted: list[int], cut: int) -> bool:
+    def _should_continue(self, accepted: list[int], cut: int) -> bool:
         """Return whether to scan another page, given the enqueue times in this page.
 
         The scan stops at a partial page or a page of only recent rows. A future timestamp comes from a clock that was
@@ -189,7 +189,7 @@ class _Run:
         """
         return len(accepted) == _SPAN and any(at <= cut or at > self.now for at in accepted)
 
-    def _look(self, after: int, last: int, limit: int) -> list[Row]:
+    def _scan(self, after: int, last: int, limit: int) -> list[Row]:
         def query(tx: Tx) -> list[Row]:
             steady(tx)
             return tx.rows(sql("retention_look"), (after, last, limit))
@@ -199,9 +199,9 @@ class _Run:
     def _write(self, operation: Callable[[Tx, int], int]) -> int:
         return self.ledger.transact_sync(operation, "purge")
 
-    def take(self, ripe: list[tuple[int, Disposition]]) -> set[int]:
+    def take(self, expired: list[tuple[int, Disposition]]) -> set[int]:
         """Delete deliveries in one transaction and return the seqs actually deleted."""
-        looked = dict(ripe)
+        looked = dict(expired)
         found: list[Row] = []
         emptied = 0
 
@@ -227,7 +227,7 @@ class _Run:
     def _lone_events(self) -> Iterator[None]:
         """Delete the payloads of expired events without deliveries. Later runs start at the first unexpired event."""
         looked = passed = self.event_after
-        cut = min(self.cuts[Disposition.DELIVERED], self.now - _SETTLED)
+        cut = min(self.cuts[Disposition.DELIVERED], self.now - _MAX_TRANSACTION_US)
         while True:
             rows = self.ledger.read_sync(lambda tx, after=looked: tx.rows(sql("retention_events"), (after, _SPAN)))  # type: ignore[misc]
             before, whole = passed, [number for number, at, there in rows if there and at <= cut]
@@ -238,7 +238,7 @@ class _Run:
                 yield
                 if not alone:
                     return
-            if not self._goes_on([row[1] for row in rows], cut):
+            if not self._should_continue([row[1] for row in rows], cut):
                 return
             looked = rows[-1][0]
 
@@ -311,14 +311,14 @@ class _Span:
         self.stay = False
         self._unfinished = 0
         self._oldest: dict[Disposition, int] = {}
-        self._ripe: list[tuple[int, Disposition, int]] = []
+        self._expired: list[tuple[int, Disposition, int]] = []
         for seq, disposition, _, is_open, ended_at in rows:
             if ended_at is None or is_open:
                 self.stay, self._unfinished = True, 1
                 continue
             end = Disposition(disposition)
             if ended_at <= run.cuts[end]:
-                self._ripe.append((seq, end, ended_at))
+                self._expired.append((seq, end, ended_at))
             else:
                 self._keep(end, ended_at)
 
@@ -328,21 +328,21 @@ class _Span:
 
     def take(self) -> Iterator[None]:
         """Delete expired deliveries up to the run's limit, yielding after each transaction."""
-        run, ripe = self._run, self._ripe
+        run, expired = self._run, self._expired
         if run.dry_run:
-            for _, end, _ in ripe[: run.left]:
+            for _, end, _ in expired[: run.left]:
                 run.counts[end] += 1
-            run.more = run.more or len(ripe) > run.left
-            run.left -= min(len(ripe), run.left)
+            run.more = run.more or len(expired) > run.left
+            run.left -= min(len(expired), run.left)
             return
-        while ripe and run.left > 0:
-            part, ripe = ripe[: min(run.chunk, run.left)], ripe[min(run.chunk, run.left) :]
+        while expired and run.left > 0:
+            part, expired = expired[: min(run.chunk, run.left)], expired[min(run.chunk, run.left) :]
             taken = run.take([(seq, end) for seq, end, _ in part])
             for seq, end, ended_at in part:
                 if seq not in taken:
                     self._keep(end, ended_at)  # locked or changed, so leave it for the next run
             yield
-        for _, end, ended_at in ripe:
+        for _, end, ended_at in expired:
             self._keep(end, ended_at)
             run.more = True
 

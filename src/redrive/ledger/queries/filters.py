@@ -20,7 +20,7 @@ from redrive.ledger.tx import Row, Tx
 
 Clause = sa.ColumnElement[bool]
 Select = sa.Select[Any]
-_APART_US: Final = 600_000_000
+_ORDER_SKEW_US: Final = 600_000_000
 """Upper bound on how far key order and timestamp order can diverge under concurrent transactions.
 
 A transaction can wait for locks between reading the clock and allocating keys, but no statement runs over a minute.
@@ -134,7 +134,7 @@ def keys_between(
     """
     if since is None and until is None:
         return None, None
-    apart = _APART_US if tx.dialect == "postgres" else 0
+    apart = _ORDER_SKEW_US if tx.dialect == "postgres" else 0
     apart = -apart if certain else apart
     a = schema.audit.c
     repaired = sa.select(a.audit).where(a.target == CLOCK, a.action == CLOCK_REPAIRED).limit(1)

@@ -119,10 +119,12 @@ def glance_dead(tx: Tx, filters: DeadFilter, after: str | None, limit: int, most
     rows = tx.rows(*compiled(tx, statement if low is None else statement.where(x.dead_letter >= low)))
     letters = judged(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
     if len(rows) > limit or low is None:
-        return Page(letters, _place(letters[-1].delivery, letters[-1].generation) if len(rows) > limit else None)
+        return Page(
+            letters, _letter_cursor(letters[-1].delivery, letters[-1].generation) if len(rows) > limit else None
+        )
     named = sa.select(delivery.c.delivery_id, x.generation).where(delivery.c.seq == x.seq, x.dead_letter == low)
     ((raw, number),) = tx.rows(*compiled(tx, named))
-    return Page(letters, _place(to_text("dlv", bytes(raw)), number))
+    return Page(letters, _letter_cursor(to_text("dlv", bytes(raw)), number))
 
 
 def _lowest(tx: Tx, before: int | None, most: int) -> int | None:
@@ -164,7 +166,7 @@ def numbered_dead(
     rows = tx.rows(*compiled(tx, dead_statement(tx, filters, _letter(tx, after), _limit(limit))))
     seqs = [row[-1] for row in rows[:limit]]
     letters = judged(tx, [(row[-1], DeadLetterView.from_row(row[:-1])) for row in rows[:limit]])
-    following = _place(letters[-1].delivery, letters[-1].generation) if len(rows) > limit else None
+    following = _letter_cursor(letters[-1].delivery, letters[-1].generation) if len(rows) > limit else None
     return list(zip(seqs, letters, strict=True)), following
 
 
@@ -213,14 +215,14 @@ def _delivery(tx: Tx, after: str | int | None) -> int | None:
     try:
         raw = from_text("dlv", after)
     except InvalidInput:
-        raise _no_cursor() from None
+        raise _invalid_cursor() from None
     rows = tx.rows(sql("identity_find"), (raw,))
     if not rows or to_text("dlv", raw) != after:
-        raise _no_cursor()
+        raise _invalid_cursor()
     return int(rows[0][0])
 
 
-def _place(delivery_id: str, number: int) -> str:
+def _letter_cursor(delivery_id: str, number: int) -> str:
     """Build a dead letter's cursor from its delivery ID and generation, which identify it uniquely."""
     return f"{delivery_id}.{number}"
 
@@ -232,11 +234,11 @@ def _letter(tx: Tx, after: str | int | None) -> int | None:
     named, _, number = after.partition(".")
     x, seq = dead_letter.c, _delivery(tx, named)
     if not _is_number(number):
-        raise _no_cursor()
+        raise _invalid_cursor()
     found = sa.select(x.dead_letter).where(x.seq == seq, x.generation == int(number))
     rows = tx.rows(*compiled(tx, found))
     if not rows:
-        raise _no_cursor()
+        raise _invalid_cursor()
     return int(rows[0][0])
 
 
@@ -245,7 +247,7 @@ def _entry(after: str | None) -> int | None:
     if after is None:
         return None
     if not _is_number(after):
-        raise _no_cursor()
+        raise _invalid_cursor()
     return int(after)
 
 
@@ -253,7 +255,7 @@ def _is_number(text: str) -> bool:
     return text.isascii() and text.isdecimal() and len(text) < 19
 
 
-def _no_cursor() -> InvalidInput:
+def _invalid_cursor() -> InvalidInput:
     return InvalidInput("invalid cursor for this search", param="after", hint="pass the previous page's 'next' value")
 
 

@@ -22,7 +22,7 @@ from redrive.ledger.stats.load import ROUTES, WINDOW_US, WORKERS, closed
 from redrive.ledger.tx import Tx
 
 _TENANTS: Final = 20_000
-_JUDGED: Final = 500
+_MAX_CHECKED: Final = 500
 """Maximum number of waiting tenants that are checked for throttling."""
 
 
@@ -152,7 +152,7 @@ def _waiting_tenants(tx: Tx, now: int, given: Mapping[str, float], *, gated: boo
                     firsts[share] = min(firsts.get(share, (due_at, seq)), (due_at, seq))
     waiting, starved, kept = [], 0, 0
     for looked, (share, (due_at, seq)) in enumerate(firsts.items()):
-        if gated and looked < _JUDGED and _kept_back(tx, now, seq):
+        if gated and looked < _MAX_CHECKED and _is_throttled(tx, now, seq):
             kept += 1
             continue
         waiting.append(by_share.get(share, 0.0))
@@ -160,7 +160,7 @@ def _waiting_tenants(tx: Tx, now: int, given: Mapping[str, float], *, gated: boo
     return waiting, starved, kept
 
 
-def _kept_back(tx: Tx, now: int, seq: int) -> bool:
+def _is_throttled(tx: Tx, now: int, seq: int) -> bool:
     _, handler, tenant, _, destination, *_ = tx.rows(sql("show"), (seq,))[0]
     return any(closed(view, now) for view in gates.over(tx, now, handler, destination, tenant))
 

@@ -201,7 +201,7 @@ def envelopes(tx: Tx, now: int) -> Envelopes:
     ]
     none = Count(0)
     for route in sorted(decoded.keys() - waiting.keys()):
-        items.append(EnvelopeView(*route, None, none, none, none, None, *_who(decoded[route])))
+        items.append(EnvelopeView(*route, None, none, none, none, None, *_worker_summary(decoded[route])))
     items.sort(key=lambda item: (item.handler, item.envelope_version, item.policy_version or ""))
     cut_flows = cut_held and rows[0][9] > _ROUTES
     return Envelopes(now, tuple(items), not (cut_flows or cut_leased) and len(waiting) <= _ROUTES)
@@ -219,11 +219,11 @@ def _envelope(
         Count(min(leased, ENVELOPE_CAP), cut_leased),
         Count(min(held, ENVELOPE_CAP), cut_held),
         oldest,
-        *_who(decoded.get((handler, envelope), [])),
+        *_worker_summary(decoded.get((handler, envelope), [])),
     )
 
 
-def _who(versions: Iterable[str]) -> tuple[int, tuple[str, ...]]:
+def _worker_summary(versions: Iterable[str]) -> tuple[int, tuple[str, ...]]:
     found = list(versions)
     return len(found), tuple(sorted(set(found)))
 

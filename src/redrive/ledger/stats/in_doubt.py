@@ -51,7 +51,7 @@ def flows(
             return None
         if tenant not in (None, registered.tenant) or handler not in (None, WEBHOOK):
             return []
-        return list(_towards(registered.tenant, destination))
+        return list(_destination_flows(registered.tenant, destination))
     if handler is not None:
         routes = sorted(identity.route_of(handler, version) for version in versions_of(CURRENT))
     else:
@@ -59,7 +59,7 @@ def flows(
     return [Flows(route, share[0], 0, share[1], _LAST) for route in routes]
 
 
-def _towards(tenant: str, destination: str) -> Iterator[Flows]:
+def _destination_flows(tenant: str, destination: str) -> Iterator[Flows]:
     share = identity.share_of(tenant)
     for version in versions_of(CURRENT):
         flow = identity.flow_of(WEBHOOK, version, destination, tenant)

@@ -34,7 +34,7 @@ LOOKED: Final = 10_000
 ARRIVALS: Final = 10_000
 """Maximum number of enqueued deliveries counted when measuring a scope's arrival rate."""
 _SHORTER_US: Final = (60_000_000, 10_000_000, 1_000_000)
-_APART_US: Final = 10_000_000
+_ORDER_SKEW_US: Final = 10_000_000
 """Allowance for seq order and timestamp order diverging under concurrent transactions."""
 _ENDED: Final = 2_000
 ROUTES: Final = 1_000
@@ -146,7 +146,7 @@ def live(
         rows = tx.rows(sql("why_live"), (handler, destination, tenant, now, LOOKED))
     found = {What(what): Some(Count(count, not whole), at, seq) for what, count, at, seq in rows}
     if not whole and tenant is not None and destination is not None:
-        line = _in_line(tx, now, tenant, destination)
+        line = _due_in_queue(tx, now, tenant, destination)
         if line is not None and line.count.count > found.get(What.DUE, line).count.count - 1:
             found[What.DUE] = line
     return found
@@ -180,7 +180,7 @@ def together(parts: Iterable[Live]) -> Live:
     return found
 
 
-def _in_line(tx: Tx, now: int, tenant: str, destination: str) -> Some | None:
+def _due_in_queue(tx: Tx, now: int, tenant: str, destination: str) -> Some | None:
     """Count a tenant's due deliveries for one destination, using the claim index."""
     share, total, first = share_of(tenant), 0, (0, 0)
     for (route,) in tx.rows(sql("routes_waiting"), (ROUTES,)):
@@ -219,7 +219,7 @@ class Meter:
         """Return an approximate lower bound on the seqs enqueued after ``since``. Seqs increase with ledger time."""
         if since not in self._lows:
             low, top = self.tx.rows(sql("figures_span"))[0]
-            self._lows[since] = 0 if low is None else self._first_at(since - _APART_US, low, top + 1)
+            self._lows[since] = 0 if low is None else self._first_at(since - _ORDER_SKEW_US, low, top + 1)
         return self._lows[since]
 
     def _first_at(self, instant: int, lower: int, upper: int) -> int:

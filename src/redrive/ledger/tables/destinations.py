@@ -56,7 +56,7 @@ def insert(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) 
     """Insert a destination with retry policy ``policy``. Return False if the tenant already uses the name."""
     if not tx.run(sql("destination_insert"), row[:11]):
         return False
-    _grant(tx, row.destination_id, policy)
+    _store_policy(tx, row.destination_id, policy)
     tx.many(sql("subscription_insert"), [(row.destination_id, text) for text in filters])
     touch(tx)
     return True
@@ -68,7 +68,7 @@ def update(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) 
         sql("destination_update"),
         (row.destination_id, row.scope, row.url, row.settings, row.updated_at),
     )
-    _grant(tx, row.destination_id, policy)
+    _store_policy(tx, row.destination_id, policy)
     tx.run(sql("subscription_clear"), (row.destination_id,))
     tx.many(sql("subscription_insert"), [(row.destination_id, text) for text in filters])
     touch(tx)
@@ -79,7 +79,7 @@ def set_credential(tx: Tx, destination_id: str, credential: str | None) -> None:
     tx.run(sql("destination_credential"), (destination_id, credential))
 
 
-def _grant(tx: Tx, destination_id: str, policy: Policy) -> None:
+def _store_policy(tx: Tx, destination_id: str, policy: Policy) -> None:
     """Store a destination's retry policy on PostgreSQL, which needs it to fan out events in SQL."""
     if tx.dialect == "postgres":
         version = policy.version
@@ -128,10 +128,10 @@ def hold_waiting(
     off, on = int(Hold.NONE), int(Hold.DESTINATION_DISABLED)
     changed = tx.rows(sql("hold_destination"), (destination_id, limit, on if hold else off, off if hold else on, after))
     count, last = len(changed), max((row[0] for row in changed), default=after)
-    trying = _trying(tx, destination_id) if hold else None
-    if any(row[0] == trying for row in changed):
-        tx.run(sql("hold_one"), (trying, off))  # the trial delivery must still be sent
-        changed = [row for row in changed if row[0] != trying]
+    probe_seq = _probe_seq(tx, destination_id) if hold else None
+    if any(row[0] == probe_seq for row in changed):
+        tx.run(sql("hold_one"), (probe_seq, off))  # the trial delivery must still be sent
+        changed = [row for row in changed if row[0] != probe_seq]
     kind = "held" if hold else "released"
     tx.many(
         sql("transition_insert"),
@@ -140,7 +140,7 @@ def hold_waiting(
     return count, last
 
 
-def _trying(tx: Tx, destination_id: str) -> int | None:
+def _probe_seq(tx: Tx, destination_id: str) -> int | None:
     """Return the seq of a disabled destination's trial delivery, if any."""
     found = find(tx, destination_id)
     return None if found is None else found.probe_seq
