@@ -69,7 +69,7 @@ def test_a_backup_replaces_nothing(folder: Path) -> None:
     (folder / "there").write_text("mine")
     ran = run("backup", "there")
     assert ran.code == 6
-    assert "there is there already" in ran.err
+    assert "there already exists" in ran.err
     assert (folder / "there").read_text() == "mine"
     ran = run("backup", "nowhere/copy.db")
     assert (ran.code, ran.err.count("cannot be written: No such file or directory")) == (2, 1)
@@ -118,7 +118,7 @@ def test_a_damaged_ledger_is_not_copied_as_if_all_were_well(folder: Path, beside
         file.seek((page - 1) * size)
         file.write(b"\xaa" * size)
     ran = run("backup", "copy.db")
-    assert (ran.code, "ledger redrive.db is damaged" in ran.err) == (1, True), ran.err
+    assert (ran.code, "ledger redrive.db is corrupt" in ran.err) == (1, True), ran.err
     assert not list(folder.glob("*copy*"))
 
 

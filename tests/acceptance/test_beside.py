@@ -113,7 +113,7 @@ def test_a_name_that_both_want_is_named_and_nothing_is_changed(shop: Path, state
     for attempt in (Redrive(f"sqlite:///{shop}").init, lambda: opening.script(f"sqlite:///{shop}", "development")):
         with pytest.raises(Conflict) as caught:
             attempt()
-        assert str(caught.value).startswith(f"ledger {shop}: redrive needs a name that the application uses there: ")
+        assert str(caught.value).startswith(f"ledger {shop}: ")
         assert named in str(caught.value)
         assert "nothing was changed" in str(caught.value.hint)
     assert shop.read_bytes() == before

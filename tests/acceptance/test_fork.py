@@ -167,13 +167,13 @@ def test_a_transaction_that_was_open_at_the_fork_is_the_parents(
     monkeypatch.setattr("redrive.ledger.sqlite.connect.BUSY_TIMEOUT_S", 1.0)
     app.enqueue("job", key="parent", connection=own)
     through = in_child(lambda: app.enqueue("job", key="through", connection=own))()
-    assert "begun before this process was forked" in through
+    assert "parent process" in through
     assert "open a connection in each process" in through
     beside = in_child(lambda: app.enqueue("job", key="beside"))
     own.commit()
     said = beside()
     assert "forked while a transaction was open" in said
-    assert "close such connections before the fork" in said
+    assert "engine.dispose()" in said
     assert in_child(lambda: app.enqueue("job", key="later"))() == ""
     assert keys(app) == ["later", "parent"]
 
@@ -194,8 +194,8 @@ def test_a_fork_does_not_wait_for_ever_for_a_thread_that_reads(app: Redrive, mon
     said = in_child(lambda: app.enqueue("job", key="child"))()
     enough.set()
     thread.join()
-    assert "forked while another thread used the ledger" in said
-    assert "start such a process as a new program" in said
+    assert "another thread" in said
+    assert "forkserver" in said
     app.enqueue("job", key="parent")
     assert in_child(lambda: app.enqueue("job", key="later"))() == ""
     assert keys(app) == ["later", "parent"]

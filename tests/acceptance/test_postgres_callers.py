@@ -166,7 +166,7 @@ def test_what_is_no_connection_is_refused(url: str) -> None:
     sqlite = sa.create_engine("sqlite://")
     with application(url) as app, sqlite.connect() as made, pytest.raises(InvalidInput) as caught:
         app.enqueue("job", 1, key=1, connection=made)
-    assert "another database" in caught.value.message
+    assert "not to the database" in caught.value.message
     sqlite.dispose()
 
 

@@ -181,7 +181,7 @@ def test_the_callers_snapshot(url: str, way: str, level: str) -> None:
                 other.publish("a.b", 1, event_id="later")
             with pytest.raises(LedgerBusy) as caught:
                 await caller.call(app, "enqueue", "job", 1, key="later")
-            assert "tried again" in caught.value.message
+            assert "rolled back" in caught.value.message
             await caller.rollback()
         async with calling(url, way, level) as caller:
             with application(url) as other:
@@ -216,7 +216,7 @@ def test_another_database_or_environment_is_refused(
                         await caller.call(app, method, *arguments, **{key: 1})
                     if error is InvalidInput:
                         assert caught.value.param == "connection"
-                        assert "another database" in caught.value.message
+                        assert "not to the database" in caught.value.message
                     await caller.execute("ROLLBACK TO SAVEPOINT here")
                 await caller.commit()
             assert count(target, "mine") == 1

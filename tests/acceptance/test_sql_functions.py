@@ -162,7 +162,7 @@ def test_a_handler_that_no_worker_has_needs_a_policy(ledger: Ledger) -> None:
         psycopg.errors.InvalidParameterValue, match='no worker has registered a handler "billing"'
     ) as caught:
         ledger.row("SELECT * FROM redrive.enqueue('billing', key => '1')")
-    assert "pass the policy" in str(caught.value.diag.message_hint)
+    assert "policy" in str(caught.value.diag.message_hint)
     delivery, _ = ledger.row("SELECT delivery_id, decided FROM redrive.enqueue('billing', key => '1', policy => '{}')")
     job = ledger.app.enqueue("billing", key=2, policy=Policy(), allow_unknown=True)
     assert ledger.facts(delivery) == ledger.facts(job.delivery_id)

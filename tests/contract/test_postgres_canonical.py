@@ -117,9 +117,9 @@ def test_keys_of_objects_are_ordered_by_code_point(sql: Sql) -> None:
 @pytest.mark.parametrize(
     ("text", "says"),
     [
-        ('{"a": 1, "a": 1}', "a key twice"),
-        ('{"a": 1, "\\u0061": 1}', "a key twice"),
-        ('[[{"b": [], "b": {}}]]', "a key twice"),
+        ('{"a": 1, "a": 1}', "duplicate key"),
+        ('{"a": 1, "\\u0061": 1}', "duplicate key"),
+        ('[[{"b": [], "b": {}}]]', "duplicate key"),
         ("1e309", "not finite"),
         ("[-1e400]", "not finite"),
         ("1" + "0" * 310 + ".0", "not finite"),

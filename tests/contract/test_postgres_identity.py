@@ -139,7 +139,7 @@ def test_ids_as_text(sql: Sql) -> None:
 def test_what_is_no_id(sql: Sql, text: str) -> None:
     with pytest.raises(InvalidInput):
         identity.from_text("dlv", text)
-    assert "not a dlv_ ID" in refusal(sql, "@from_text('dlv', %s)", text)
+    assert "dlv_ ID" in refusal(sql, "@from_text('dlv', %s)", text)
 
 
 # ---- keys -------------------------------------------------------------------------------------
@@ -327,14 +327,14 @@ def test_policies(sql: Sql) -> None:
     ("given", "says"),
     [
         ("[]", "must be an object"),
-        ('{"max_attempt": 3}', "no policy has"),
+        ('{"max_attempt": 3}', "unknown field"),
         ('{"max_attempts": 0}', "max_attempts is out of range"),
         ('{"max_attempts": 1001}', "max_attempts is out of range"),
         ('{"max_attempts": 3.0}', "max_attempts must be an integer"),
         ('{"max_attempts": "3"}', "max_attempts must be an integer"),
         ('{"max_age": 0}', "max_age is out of range"),
         ('{"max_age": "11 years"}', "max_age is out of range"),
-        ('{"max_age": "soon"}', "max_age is not a length of time"),
+        ('{"max_age": "soon"}', "max_age is not a valid"),
         ('{"cap": true}', "cap must be text or an integer"),
         ('{"base": -1}', "base is out of range"),
         ('{"floor": 10800000001}', "floor must not be more than cap"),

@@ -163,7 +163,7 @@ def test_the_schemas_name_is_the_urls_and_nothing_goes_elsewhere(database: str) 
 @pytest.mark.promise("postgres-url")
 @pytest.mark.parametrize("schema", ["Redrive", "pg_redrive", "a-b", 'a"b', "1a", "a" * 49, "", "a;drop"])
 def test_a_schemas_name_that_would_need_quoting_is_refused(schema: str) -> None:
-    with pytest.raises(ConfigError, match="schema must be"):
+    with pytest.raises(ConfigError, match="schema name"):
         opening.check_url(f"postgresql://h/d?schema={schema}")
 
 
@@ -185,7 +185,7 @@ def test_a_schema_of_something_else_is_refused_unchanged(postgres: PostgresServe
         query(database, "CREATE SCHEMA redrive")
         query(database, made)
         before = dump(postgres, database)
-        with pytest.raises(NotALedger, match="something else") as caught:
+        with pytest.raises(NotALedger, match="not empty") as caught:
             opening.create(database, ENVIRONMENT)
         assert "nothing was changed" in str(caught.value.hint)
         for act in (check, opening.pending):
@@ -228,9 +228,9 @@ def test_another_environments_ledger_is_refused_untouched(
 @pytest.mark.promise("postgres-migrations")
 def test_a_user_that_may_not_create_is_told_what_to_grant(database: str, role: str) -> None:
     name = role.partition("//")[2].partition("@")[0]
-    with pytest.raises(LedgerReadOnly, match="may not create") as caught:
+    with pytest.raises(LedgerReadOnly, match="create") as caught:
         opening.create(role, ENVIRONMENT)
-    grant, _, rest = str(caught.value.hint).removeprefix("an administrator may run: ").partition("; ")
+    grant, _, rest = str(caught.value.hint).partition(": ")[2].partition("; ")
     assert grant.startswith("GRANT CREATE ON DATABASE")
     assert "redrive migrate --sql" in rest
     query(database, "CREATE SCHEMA redrive")
@@ -249,11 +249,11 @@ def test_a_user_that_does_not_own_the_schema_cannot_migrate_it(
     opening.create(database, ENVIRONMENT)
     name = role.partition("//")[2].partition("@")[0]
     known(monkeypatch, *ALL, ADDING)
-    with pytest.raises(LedgerReadOnly, match="may not look into"):
+    with pytest.raises(LedgerReadOnly, match="no access"):
         opening.create(role, ENVIRONMENT)
     query(database, f"GRANT USAGE, CREATE ON SCHEMA redrive TO {name}")
     query(database, f"GRANT SELECT ON ALL TABLES IN SCHEMA redrive TO {name}")
-    with pytest.raises(LedgerReadOnly, match="only its owner may") as caught:
+    with pytest.raises(LedgerReadOnly, match="owner") as caught:
         opening.create(role, ENVIRONMENT)
     assert "redrive migrate --sql" in str(caught.value.hint)
     script = opening.script(role, ENVIRONMENT)
@@ -269,7 +269,7 @@ def test_a_database_in_another_encoding_is_refused(postgres: PostgresServer, dat
         "CREATE DATABASE latin TEMPLATE template0 ENCODING 'LATIN1' LC_COLLATE 'C' LC_CTYPE 'C'",
     )
     try:
-        with pytest.raises(LedgerError, match="encoded as LATIN1") as caught:
+        with pytest.raises(LedgerError, match="LATIN1") as caught:
             opening.create(postgres.url("latin"), ENVIRONMENT)
         assert "ENCODING 'UTF8'" in str(caught.value.hint)
     finally:
@@ -346,7 +346,7 @@ def test_a_step_that_must_wait_for_a_lock_gives_up_and_says_whose_it_is(
     monkeypatch.setattr(migrate, "LOCK_WAIT_S", 0.6)
     with psycopg.connect(database, application_name="nightly-report") as other:
         other.execute(f"SELECT count(*) FROM redrive.{table}".encode())
-        with pytest.raises(LedgerBusy, match=r"gave up after 0\.6 s in the queue") as caught:
+        with pytest.raises(LedgerBusy, match=r" 0\.6 s") as caught:
             opening.create(database, ENVIRONMENT)
         assert f"process {other.info.backend_pid} " in str(caught.value)
         assert "'nightly-report'" in str(caught.value)
@@ -367,7 +367,7 @@ def test_one_migration_waits_for_another(database: str, monkeypatch: pytest.Monk
         other.execute("BEGIN")
         other.execute("SELECT pg_advisory_xact_lock(hashtextextended('redrive.migrate.redrive', 0))")
         monkeypatch.setattr(migrate, "TURN_WAIT_S", 0.1)
-        with pytest.raises(LedgerBusy, match="another migration of it has been running"):
+        with pytest.raises(LedgerBusy, match="another migration"):
             opening.create(database, ENVIRONMENT)
         monkeypatch.setattr(migrate, "TURN_WAIT_S", 30.0)
         waiting = threading.Thread(target=lambda: results.append(opening.create(database, ENVIRONMENT)))

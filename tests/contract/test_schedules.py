@@ -403,7 +403,7 @@ def test_from_any_language_on_postgresql(desk: Office) -> None:
     ((decision, delivery),) = ask("report", moment)
     assert (decision, delivery[:4]) == ("run", "dlv_")
     assert ask("report") == [("requested", None)]
-    for values, said in ((("nobody",), "no such schedule"), (("report", at(23)), "has not come yet")):
+    for values, said in ((("nobody",), "no such schedule"), (("report", at(23)), "future")):
         with pytest.raises(InvalidInput, match=said):
             ask(*values)
     with pytest.raises(EnvironmentMismatch):

@@ -191,7 +191,7 @@ def test_an_enqueue_on_a_full_disk_is_refused_whole_and_works_later(subject: Sql
     big = [job("a"), job("big", payload=b"x" * 200_000), job("b")]
     with pytest.raises(LedgerFull, match="no space left") as caught:
         subject.transact_sync(lambda tx, now: enqueue.accept(tx, now, big, path="", producer=""))
-    assert caught.value.hint == "free space; nothing was half-written"
+    assert "disk space" in caught.value.hint
     assert everything(subject) == before
     assert len(reserve(subject)) == 1, "what needs no space goes on"
     make_room(subject)

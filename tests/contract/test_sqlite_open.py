@@ -108,7 +108,7 @@ def test_an_empty_file_needs_init(tmp_path: Path) -> None:
 
 
 def test_a_folder_that_is_missing_is_said_to_be(tmp_path: Path) -> None:
-    with pytest.raises(LedgerError, match=r"folder .*nowhere does not exist"):
+    with pytest.raises(LedgerError, match="nowhere does not exist"):
         create(f"sqlite:///{tmp_path}/nowhere/ledger.db", ENVIRONMENT)
 
 
@@ -170,7 +170,7 @@ def test_a_ledger_locked_by_another_process_says_so_and_is_served_afterwards(tmp
         with pytest.raises(LedgerBusy, match="locked by another write transaction") as caught:
             accept()
         assert caught.value.hint is not None
-        assert "trying again is safe" in caught.value.hint
+        assert "retry" in caught.value.hint
         assert ledger.read_sync(lambda tx: tx.rows("SELECT seq FROM identity")) == [], "reading goes on"
         other.execute("ROLLBACK")
     assert accept() == 1

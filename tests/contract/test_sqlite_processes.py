@@ -161,7 +161,7 @@ def test_a_read_before_a_write_in_a_deferred_transaction_is_explained(tmp_path: 
     callers.execute("BEGIN")
     tx.rows("SELECT count(*) FROM delivery")
     subject.transact_sync(lambda tx, now: enqueue.accept(tx, now, [work("other")], path="", producer=""))
-    with pytest.raises(LedgerBusy, match="read before it wrote") as caught, translated(path):
+    with pytest.raises(LedgerBusy, match="first read") as caught, translated(path):
         enqueue.tick(tx, 1)
     assert caught.value.hint is not None
     assert "BEGIN IMMEDIATE" in caught.value.hint

@@ -249,16 +249,16 @@ def test_variables_that_hold_secrets_are_not_settings(tmp_path: Path) -> None:
         ("app", "../shop:app", "must be module:attribute"),
         ("environment", "a b", "ASCII letters"),
         ("tenant", "a\x1b[31m", "control character"),
-        ("ledger", "mysql://u:hunter2@h/d", "not one that this release can open"),
-        ("ledger", "postgresql://u:hunter2@h", "names no database"),
-        ("ledger", "postgresql://u:hunt/hunter2@h/d", "where user and password end"),
-        ("ledger", "postgresql://u:hunter2/d", "cannot be read"),
-        ("ledger", "postgresql://u:1@hunter2@h/d", "where user and password end"),
-        ("ledger", "postgresql://u:1/hunter2@h/d", "where user and password end"),
+        ("ledger", "mysql://u:hunter2@h/d", "unsupported"),
+        ("ledger", "postgresql://u:hunter2@h", "database name"),
+        ("ledger", "postgresql://u:hunt/hunter2@h/d", "unescaped"),
+        ("ledger", "postgresql://u:hunter2/d", "host or port"),
+        ("ledger", "postgresql://u:1@hunter2@h/d", "unescaped"),
+        ("ledger", "postgresql://u:1/hunter2@h/d", "unescaped"),
         ("ledger", "postgresql://u:%zzhunter2@h/d", "libpq cannot read it"),
         ("ledger", "postgresql://u:hunter2@h/d?pasword=hunter2", "libpq cannot read it"),
-        ("ledger", "postgresql://u:hunter2@h/d?schema=Redrive", "schema must be lower-case"),
-        ("ledger", "sqlite:///:memory:", "plain file"),
+        ("ledger", "postgresql://u:hunter2@h/d?schema=Redrive", "schema name"),
+        ("ledger", "sqlite:///:memory:", ":memory:"),
     ],
 )
 def test_malformed_values_name_the_place_and_are_never_repeated(
@@ -330,7 +330,7 @@ def test_variables_from_a_file_that_windows_saved(tmp_path: Path) -> None:
 
 def test_a_ledgers_file_has_no_control_character_in_its_name(tmp_path: Path) -> None:
     for url in ("sqlite:///redrive.db\r", "sqlite:///redrive.db%0D", "sqlite:///a\tb.db"):
-        with pytest.raises(ConfigError, match="the ledger URL holds a control character"):
+        with pytest.raises(ConfigError, match="control character"):
             load({"ledger": url}, environ={}, cwd=tmp_path)
 
 

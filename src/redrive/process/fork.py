@@ -69,8 +69,8 @@ class Gate:
                 self._changed.wait()
             if self._cut:
                 raise LedgerError(
-                    f"this process was forked while another thread used the ledger, for more than {PATIENCE_S:.0f} s",
-                    hint="start such a process as a new program: subprocess, or multiprocessing's spawn or forkserver",
+                    f"this process was forked while another thread used the ledger for over {PATIENCE_S:.0f} s",
+                    hint="start the process with subprocess or multiprocessing's spawn or forkserver method",
                 )
             self._inside[me] = self._inside.get(me, 0) + 1
 
@@ -181,8 +181,8 @@ def result_of(future: Future[T]) -> T:
                 raise
             if os.getpid() != process:
                 raise LedgerError(
-                    "this process was forked while it waited for its ledger: the answer goes to its parent",
-                    hint="end the child in the signal's handler that forked it",
+                    "this process was forked during a ledger operation, whose result only the parent process receives",
+                    hint="exit the child process before returning from the signal handler that forked it",
                 ) from None
 
 

@@ -48,7 +48,7 @@ class Watch:
     def told(self) -> str:
         """Describe the most recently seen blockers."""
         if not self._seen:
-            return "who holds it could not be seen"
+            return "the blocking session could not be identified"
         return "it is held by " + ", ".join(_told(*row) for row in self._seen[:5])
 
 

@@ -101,7 +101,7 @@ def async_tx(connection: Any, schema: str) -> PostgresTx | None:
         if connection.is_closed():
             raise _closed()
         if not connection.is_in_transaction():
-            raise no_transaction("open one: async with connection.transaction(): ...")
+            raise no_transaction("start a transaction: async with connection.transaction(): ...")
         return AsyncpgTx(connection, schema)
     if is_of("sqlalchemy", kinds):
         if hasattr(connection, "run_sync"):
@@ -122,7 +122,7 @@ def begun(tx: PostgresTx, stamped: str) -> int:
         raise EnvironmentMismatch(
             f"the ledger belongs to environment {known!r}, not {environment!r}",
             param="environment",
-            hint="nothing was written; check which ledger, or which configuration, is meant",
+            hint="nothing was written; check the ledger URL and the environment setting",
         )
     if f"{known}@{made}" != stamped:
         raise _another_database("the ledger")
@@ -145,7 +145,7 @@ def _check_psycopg(connection: Any) -> None:
     if connection.closed:
         raise _closed()
     if connection.autocommit and connection.info.transaction_status.name == "IDLE":
-        raise no_transaction("open one: with connection.transaction(): ...")
+        raise no_transaction("start a transaction: with connection.transaction(): ...")
 
 
 def _sqlalchemy_tx(connection: Any, schema: str) -> SqlAlchemyTx:
@@ -172,7 +172,7 @@ def _django_tx(connection: Any, schema: str) -> DjangoTx:
 
 def _another_database(ledger: str) -> InvalidInput:
     return InvalidInput(
-        f"the connection is to another database than {ledger}, or may not use its schema",
+        f"the connection is not to the database of {ledger}, or has no access to its schema",
         param="connection",
         hint="connect to the ledger's PostgreSQL database, or enqueue without a connection",
     )

@@ -25,26 +25,26 @@ _WANTED: Final[Mapping[str, tuple[tuple[str, ...], bool, str]]] = {
     "full_page_writes": (
         ("on",),
         False,
-        "set full_page_writes = on, unless the file system never writes half a page",
+        "set full_page_writes = on, unless the file system prevents partial page writes",
     ),
     "synchronous_commit": (
         ("on", "local", "remote_write", "remote_apply"),
         False,
-        "set synchronous_commit = on: redrive's own sessions do, but what another program enqueues in its "
-        "transaction can be lost by a crash after its commit",
+        "set synchronous_commit = on: redrive sets it for its own sessions, but a crash can lose deliveries "
+        "committed in your application's transactions",
     ),
     "autovacuum": (("on",), True, "set autovacuum = on: the table of live deliveries changes with every attempt"),
     "track_counts": (("on",), True, "set track_counts = on: autovacuum does nothing without it"),
     "default_transaction_isolation": (
         ("read committed",),
         False,
-        "redrive's own sessions use read committed; what enqueues in its own transaction at a higher level must be "
-        "ready to try again (40001)",
+        "redrive's own sessions use read committed; applications that enqueue at a higher isolation level must "
+        "retry serialization failures (40001)",
     ),
     "default_transaction_read_only": (
         ("off",),
         True,
-        "this user's sessions cannot write: ALTER ROLE or ALTER DATABASE",
+        "this user's sessions are read-only: turn the setting off with ALTER ROLE or ALTER DATABASE",
     ),
 }
 
@@ -60,7 +60,7 @@ def look(url: PostgresUrl, environment: str) -> Iterator[Finding]:
             return
         yield checks.ok("server", f"PostgreSQL {server.version}, {server.encoding}, user {server.user}")
         if server.standby:
-            yield checks.failed("standby", "this server only reads", "name the primary in the ledger's URL")
+            yield checks.failed("standby", "this server is a read-only standby", "point the ledger URL at the primary")
         yield from _settings(dict(_rows(conn, url, "check_settings")))
         yield _clock(conn, url)
         yield _pooler(conn, url)
@@ -106,9 +106,9 @@ def _pooler(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
         connect(url).close()  # selects the mode that the application would use
     if url.pooled and not url.notify:
         return checks.ok("pooler", "one session per transaction")
-    advice = "add pooled=on to the ledger's URL: nothing then relies on the session, and workers poll"
+    advice = "add pooled=on to the ledger URL, so that redrive avoids session state and workers poll"
     if url.pooled:
-        advice = "take notify=on out of the ledger's URL: through this pooler nobody hears a NOTIFY"
+        advice = "remove notify=on from the ledger URL: this pooler does not deliver NOTIFY messages"
     return checks.failed("pooler", "one session per transaction", advice)
 
 
@@ -125,7 +125,7 @@ def _headroom(server: int, used: int, database: int, in_database: int, user: int
     return checks.warning(
         "connections",
         value,
-        f"each worker process keeps a few: raise {which}, or put a pooler in between and add pooled=on to the URL",
+        f"each worker needs several connections: raise {which}, or use a pooler and add pooled=on to the ledger URL",
     )
 
 
@@ -147,7 +147,7 @@ def _ledger(conn: psycopg.Connection[Any], url: PostgresUrl, environment: str, u
     if any(step.version == install.ROW for step in lacks):
         yield _functions(migrate.installed(conn, url), migrate.missing_functions(conn, url))
     if not missing:
-        yield checks.ok("privileges", f"user {user} has all that a worker needs")
+        yield checks.ok("privileges", f"user {user} has all privileges that a worker needs")
     migrate.check_environment(conn, url, environment)
     yield checks.ok("environment", environment)
     if not missing and not lacks:
@@ -167,8 +167,10 @@ def _claim(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
 def _functions(there: install.Installed | None, missing: list[str]) -> Finding:
     release = "an earlier release" if there is None else f"redrive {there.release}"
     if missing:
-        return checks.failed("functions", f"of {release}, without {', '.join(missing[:3])}", "run: redrive migrate")
-    return checks.warning("functions", f"of {release}", "run: redrive migrate")
+        return checks.failed(
+            "functions", f"installed by {release}, missing {', '.join(missing[:3])}", "run: redrive migrate"
+        )
+    return checks.warning("functions", f"installed by {release}", "run: redrive migrate")
 
 
 def _privileges(missing: list[tuple[Any, ...]], schema: str, user: str) -> Finding:

@@ -173,7 +173,7 @@ class Coalescer:
         try:
             self._wake()
         except Exception as exc:
-            _log.debug("workers were not woken: %s", exc)
+            _log.debug("could not notify workers: %s", exc)
 
     # Requests blocked by other transactions.
 
@@ -187,7 +187,9 @@ class Coalescer:
             self._aside.submit(self._work_aside, pending)
         except RuntimeError as exc:  # no thread could be started
             self._leave_aside(pending)
-            pending.error = LedgerBusy(f"the order cannot wait for another transaction: {exc}", hint="try again")
+            pending.error = LedgerBusy(
+                f"could not start a thread to wait for a conflicting transaction: {exc}", hint="try again"
+            )
             self._hand_back([pending])
 
     def _leave_aside(self, pending: PendingOrder) -> None:

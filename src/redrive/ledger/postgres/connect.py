@@ -112,20 +112,20 @@ class PostgresUrl:
         # An unescaped @, /, ? or # in a password would cause part of it to be displayed as the host.
         if text.count("@") > 1 or "#" in text or "@" in tail:
             raise ConfigError(
-                "the ledger URL cannot be used: it is not clear where user and password end",
+                "invalid ledger URL: the user name or password appears to contain an unescaped character",
                 param="ledger",
-                hint="percent-encode @ as %40, / as %2F, ? as %3F, # as %23 and % as %25 in them, or leave the "
-                "password to PGPASSWORD or a password file",
+                hint="percent-encode @ as %40, / as %2F, ? as %3F, # as %23 and % as %25, or put the "
+                "password in PGPASSWORD or a password file",
             )
         user, _, hosts = authority.rpartition("@")
         user = user.partition(":")[0]
         # libpq accepts several hosts and tries them in order.
         if not all(_HOST.fullmatch(host) for host in hosts.split(",")):
-            raise _refused("host or port cannot be read")
+            raise _refused("the host or port is malformed")
         parts = urlsplit(f"postgresql://{tail}")
         database = unquote(parts.path.lstrip("/"))
         if not database or "\x00" in text:
-            raise _refused("it names no database")
+            raise _refused("the database name is missing")
         own: dict[str, str] = {}
         rest = []
         for name, value in parse_qsl(parts.query, keep_blank_values=True):
@@ -136,7 +136,8 @@ class PostgresUrl:
         schema = own.get("schema", "redrive")
         if not _SCHEMA.fullmatch(schema) or schema.startswith("pg_") or schema in _RESERVED:
             raise ConfigError(
-                "schema must be lower-case letters, digits and _, at most 48, not begin with pg_, and be no SQL word",
+                "the schema name must have at most 48 lowercase letters, digits and underscores, "
+                "and must not start with a digit or pg_ or be a reserved SQL word",
                 param="ledger",
             )
         pooled = _switch(own, "pooled", False)
@@ -167,15 +168,15 @@ def _switch(given: dict[str, str], name: str, default: bool) -> bool:
     if value is None:
         return default
     if value.lower() not in _SWITCH:
-        raise ConfigError(f"{name} in the ledger URL is on or off", param="ledger")
+        raise ConfigError(f"{name} in the ledger URL must be on or off", param="ledger")
     return _SWITCH[value.lower()]
 
 
 def _refused(why: str) -> ConfigError:
     return ConfigError(
-        f"the ledger URL cannot be used: {why}",
+        f"invalid ledger URL: {why}",
         param="ledger",
-        hint="use postgresql://user@host:5432/database, with ?schema=... for another schema than redrive",
+        hint="use postgresql://user@host:5432/database; add ?schema=... to override the default schema, redrive",
     )
 
 
@@ -304,22 +305,32 @@ def _message(exc: BaseException) -> str:
 
 
 _BY_STATE: Final[Sequence[tuple[str, type[RedriveError], str, str | None]]] = (
-    ("25006", LedgerReadOnly, "is read-only: a standby, or a failover in progress", "trying again is safe"),
-    ("53300", LedgerUnavailable, "has no connection to spare", "raise max_connections, or put a pooler in between"),
+    ("25006", LedgerReadOnly, "is read-only (a standby, or a failover in progress)", "it is safe to retry"),
+    ("53300", LedgerUnavailable, "has no free connections", "raise max_connections, or use a connection pooler"),
     ("53100", LedgerFull, "has no disk space left", None),
-    ("53", LedgerUnavailable, "is short of resources", "trying again is safe"),
-    ("55P03", LedgerBusy, "is locked by another transaction", "look for a long open transaction; trying again is safe"),
-    ("57014", LedgerBusy, "took longer than its time limit", "trying again is safe"),
-    ("40", LedgerBusy, "asks for the transaction to be tried again", "trying again is safe"),
-    ("57P", LedgerUnavailable, "is shutting down or starting up", "trying again is safe"),
+    ("53", LedgerUnavailable, "has insufficient resources", "it is safe to retry"),
+    ("55P03", LedgerBusy, "is locked by another transaction", "look for a long open transaction; it is safe to retry"),
+    ("57014", LedgerBusy, "timed out or cancelled the statement", "it is safe to retry"),
+    ("40", LedgerBusy, "rolled back the transaction", "it is safe to retry"),
+    ("57P", LedgerUnavailable, "is shutting down or starting up", "it is safe to retry"),
     ("08", LedgerUnavailable, "cannot be reached", "check host, port and network"),
-    ("28", LedgerUnavailable, "refuses this user", "check user, password and pg_hba.conf"),
+    ("28", LedgerUnavailable, "rejected the login", "check user, password and pg_hba.conf"),
     ("3D000", NotALedger, "does not exist: there is no such database", "create the database first"),
-    ("42501", LedgerError, "does not allow this user to do that", "see: redrive check"),
-    ("RD002", EnvironmentMismatch, "belongs to another environment", "nothing was written; check which one is meant"),
-    ("RD003", InvalidInput, "is another one", "connect to the ledger's database, or enqueue without a connection"),
-    ("22023", InvalidInput, "refuses an argument", None),
-    ("XX", LedgerCorrupt, "reports an internal error", "look into the server's log"),
+    ("42501", LedgerError, "denied access to this user", "list the missing privileges with: redrive check"),
+    (
+        "RD002",
+        EnvironmentMismatch,
+        "belongs to another environment",
+        "nothing was written; check the ledger URL and the environment setting",
+    ),
+    (
+        "RD003",
+        InvalidInput,
+        "does not match this connection",
+        "connect to the ledger's database, or enqueue without a connection",
+    ),
+    ("22023", InvalidInput, "rejected an argument", None),
+    ("XX", LedgerCorrupt, "reported an internal error", "check the PostgreSQL server log"),
 )
 
 
@@ -347,7 +358,7 @@ def translate(exc: BaseException, where: str) -> RedriveError | None:
         return None
     if state in ("3F000", "42P01", "42883"):
         return LedgerVersion(
-            f"ledger {where} is not there, or has another schema version: {_message(exc)}",
+            f"ledger {where} does not exist or has a different schema version: {_message(exc)}",
             param="ledger",
             hint="run: redrive init, or redrive migrate",
         )
@@ -356,7 +367,7 @@ def translate(exc: BaseException, where: str) -> RedriveError | None:
         connecting = getattr(exc, "pgconn", None) is not None or "resolve host" in _message(exc)
         said = _said_when_connecting(_message(exc)) if connecting else None
         if said is None:
-            advice = "check host, port, user and database" if connecting else "trying again is safe"
+            advice = "check host, port, user and database" if connecting else "it is safe to retry"
             return LedgerUnavailable(f"ledger {where} cannot be reached: {_message(exc)}", hint=advice)
         state = said
     for prefix, kind, text, hint in _BY_STATE:
@@ -379,4 +390,7 @@ def refusal(exc: BaseException, where: str) -> LedgerCorrupt | None:
     """Map a violation of the ledger's constraints or triggers to :class:`LedgerCorrupt`. Otherwise return None."""
     if (state_of(exc) or "")[:2] != "23":
         return None
-    return LedgerCorrupt(f"ledger {where} refused a change: {_message(exc)}", hint="run: redrive verify")
+    return LedgerCorrupt(
+        f"ledger {where} rejected a change that violates an integrity constraint: {_message(exc)}",
+        hint="run: redrive verify",
+    )

@@ -178,7 +178,7 @@ class Dedicated:
         except RuntimeError as exc:
             if self._closed:
                 raise LedgerError("the ledger is closed") from None
-            raise LedgerBusy(f"the ledger cannot be asked: {exc}", hint="try again") from None
+            raise LedgerBusy(f"could not start a thread to query the ledger: {exc}", hint="try again") from None
 
     def close(self) -> None:
         """Finish queued work and close the connection."""

@@ -87,10 +87,10 @@ class PostgresLedger:
         self._transactions.observe(now)
         if known != self.environment:
             raise EnvironmentMismatch(
-                f"ledger {self.url} belongs to environment {known!r}, this process is configured for "
+                f"ledger {self.url} belongs to environment {known!r}, but this process is configured for "
                 f"{self.environment!r}",
                 param="environment",
-                hint="nothing was read or changed; check which ledger, or which configuration, is meant",
+                hint="nothing was read or changed; check the ledger URL and the environment setting",
             )
         return f"{known}@{made}"
 
@@ -296,7 +296,7 @@ class PostgresLedger:
 
     def repair_clock(self, operation: Callable[[Tx, int, int], T]) -> T:
         raise InvalidInput(
-            "ledger time on PostgreSQL is the database server's clock",
+            "clock repair applies only to SQLite: a PostgreSQL ledger uses the database server's clock",
             param="ledger",
-            hint="set the server's clock right",
+            hint="correct the database server's clock",
         )

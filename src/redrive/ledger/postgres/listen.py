@@ -59,7 +59,10 @@ class Listener:
                     return
                 failures += 1
                 if failures == 1:
-                    _log.warning("not listening for new work, polling meanwhile: %s", str(exc).partition("\n")[0])
+                    _log.warning(
+                        "the LISTEN connection failed; polling for new work until it reconnects: %s",
+                        str(exc).partition("\n")[0],
+                    )
                 self._stop.wait(min(0.1 * 2**failures, 10.0) * (0.5 + random.random()))  # noqa: S311 - spreads load
 
     def _listen(self, conn: psycopg.Connection[Any]) -> None:

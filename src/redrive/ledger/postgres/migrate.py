@@ -141,12 +141,12 @@ def _apply(
     except Exception as exc:
         if state_of(exc) == _LOCK_NOT_AVAILABLE:
             raise LedgerBusy(
-                f"ledger {url.where}: gave up after {LOCK_WAIT_S:g} s in the queue for a lock; {watch.told()}",
+                f"ledger {url.where}: timed out after {LOCK_WAIT_S:g} s waiting for a lock; {watch.told()}",
                 hint="nothing was changed; end that transaction or wait for it, then run this again",
             ) from exc
         if state_of(exc) == _NO_PRIVILEGE:
             raise LedgerReadOnly(
-                f"ledger {url.where}: user {server.user!r} may not change the schema: only its owner may",
+                f"ledger {url.where}: user {server.user!r} cannot migrate the schema without being its owner",
                 param="ledger",
                 hint=f"run this as the owner of schema {url.schema}, or have an administrator run the output of: "
                 "redrive migrate --sql",
@@ -295,10 +295,9 @@ def check_server(conn: psycopg.Connection[Any], url: PostgresUrl) -> Server:
         )
     if server.encoding != "UTF8":
         raise LedgerError(
-            f"ledger {url.where}: database {server.database!r} is encoded as {server.encoding}, and cannot hold "
-            "every text",
+            f"ledger {url.where}: database {server.database!r} has encoding {server.encoding}, but UTF8 is required",
             param="ledger",
-            hint="create a database with ENCODING 'UTF8' (and TEMPLATE template0), and name that one",
+            hint="create a database with ENCODING 'UTF8' TEMPLATE template0, and use it in the ledger URL",
         )
     return server
 
@@ -310,8 +309,8 @@ def _take_turn(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
     except Exception as exc:
         if state_of(exc) == _LOCK_NOT_AVAILABLE:
             raise LedgerBusy(
-                f"ledger {url.where}: another migration of it has been running for over {TURN_WAIT_S:g} s",
-                hint="wait for it, then run this again: it does nothing where nothing is left to do",
+                f"ledger {url.where}: another migration has been running for over {TURN_WAIT_S:g} s",
+                hint="wait for it to finish, then run this command again; applied migrations are skipped",
             ) from exc
         raise
     _run(conn, url, "migration_settings", f"{int(LOCK_WAIT_S * 1000)}ms")
@@ -326,16 +325,16 @@ def _is_there(state: _State, url: PostgresUrl) -> bool:
     if state.ours:
         if not state.usage:
             raise LedgerReadOnly(
-                f"ledger {url.where}: this user may not look into schema {url.schema}",
+                f"ledger {url.where}: this user has no access to schema {url.schema}",
                 param="ledger",
-                hint=f"an administrator may run: GRANT USAGE ON SCHEMA {url.schema} TO ..., and see: redrive check",
+                hint=f"have an administrator run: GRANT USAGE ON SCHEMA {url.schema} TO ...; then run: redrive check",
             )
         return True
     if state.filled:
         raise NotALedger(
-            f"{url.where} is a schema of something else",
+            f"the schema of {url.where} is not empty and is not a redrive ledger",
             param="ledger",
-            hint="nothing was changed; choose another schema with ?schema=..., or a new one",
+            hint="nothing was changed; choose a new or empty schema with ?schema=...",
         )
     return False
 
@@ -355,9 +354,9 @@ def _check_privileges(state: _State, url: PostgresUrl, server: Server) -> None:
         missing = f'GRANT USAGE, CREATE ON SCHEMA {url.schema} TO "{server.user}"'
     if missing is not None:
         raise LedgerReadOnly(
-            f"ledger {url.where}: user {server.user!r} may not create what a ledger consists of",
+            f"ledger {url.where}: user {server.user!r} lacks the privilege to create the ledger's schema or tables",
             param="ledger",
-            hint=f"an administrator may run: {missing}; or the output of: redrive migrate --sql",
+            hint=f"have an administrator run: {missing}; or the output of: redrive migrate --sql",
         )
 
 

@@ -70,7 +70,7 @@ class Notifier:
             try:
                 worker()
             except Exception:  # the write is committed, so its caller must not see an error
-                _log.exception("a worker could not be told of new work")
+                _log.exception("could not notify a worker of new work")
 
     def notifies_on(self, conn: psycopg.Connection[Any]) -> None:
         """Register a connection that sends NOTIFY, so that this process ignores its own notifications."""
@@ -83,4 +83,4 @@ class Notifier:
                 self.notifies_on(conn)
                 self._transactions.statement(conn, "notify", lambda tx: tx.rows(sql("notify")))
         except LedgerError as exc:
-            _log.debug("workers were not woken: %s", exc)
+            _log.debug("could not notify workers: %s", exc)

@@ -157,8 +157,8 @@ class Transactions:
             failures += 1
             if time.monotonic() >= end:
                 raise LedgerUnavailable(
-                    "the connection was lost while the transaction was committed, and the server cannot be asked",
-                    hint="look whether it took effect before doing it again",
+                    "the connection was lost during commit, and it is unknown whether the transaction committed",
+                    hint="check whether the operation took effect before retrying",
                 )
             time.sleep(backoff(failures))
 

@@ -32,7 +32,7 @@ def backup(url: str, environment: str, copy: Path) -> None:
         try:
             _write(conn, path, copy)
         except FileExistsError:
-            raise Conflict(f"{copy} is there already", param="file", hint="nothing was changed; name another") from None
+            raise Conflict(f"{copy} already exists", param="file", hint="choose another file name") from None
         except OSError as exc:
             raise InvalidInput(f"{copy} cannot be written: {exc.strerror}", param="file") from exc
 
@@ -64,8 +64,8 @@ def _check(part: Path, path: Path) -> None:
         found = damage(RawTx(own))
     if found:
         raise LedgerCorrupt(
-            f"ledger {path} is damaged, and was not copied: {found[0]}",
-            hint="keep the backups that you have; stop all workers and restore from one",
+            f"ledger {path} is corrupt and was not backed up: {found[0]}",
+            hint="keep your existing backups; stop all workers and restore from one of them",
         )
 
 

@@ -115,7 +115,7 @@ def _check_open(tx: CursorTx | SqlAlchemyTx) -> None:
 
 def _another_database(path: Path) -> InvalidInput:
     return InvalidInput(
-        "the connection is to another database than the ledger",
+        "the connection is not to the ledger's database",
         param="connection",
         hint=f"connect to {path.name}, or enqueue without a connection",
     )
@@ -127,5 +127,5 @@ def _check_environment(tx: Tx, environment: str) -> None:
         raise EnvironmentMismatch(
             f"the ledger belongs to environment {name!r}, not {environment!r}",
             param="environment",
-            hint="nothing was written; check which ledger, or which configuration, is meant",
+            hint="nothing was written; check the ledger URL and the environment setting",
         )

@@ -87,4 +87,4 @@ def _writable(path: Path) -> Finding:
     # SQLite creates the write-ahead log in the same directory.
     if os.access(path, os.W_OK) and os.access(path.parent, os.W_OK | os.X_OK):
         return checks.ok("writable", "yes")
-    return checks.failed("writable", "no", "check the permissions of the file and of its folder")
+    return checks.failed("writable", "no", "check the permissions of the file and its directory")

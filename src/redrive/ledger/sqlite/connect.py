@@ -43,7 +43,7 @@ def path_of(url: str) -> Path:
     prefix = "sqlite:///"
     if not url.startswith(prefix) or len(url) == len(prefix):
         raise ConfigError(
-            "the ledger URL is not one that this release can open",
+            "unsupported ledger URL",
             param="ledger",
             hint="use sqlite:///file.db (relative), sqlite:////full/path/file.db, or postgresql://user@host/database "
             "(no +driver)",
@@ -51,13 +51,13 @@ def path_of(url: str) -> Path:
     text = unquote(url[len(prefix) :])
     if _CONTROL.search(text):
         raise ConfigError(
-            "the ledger URL holds a control character", param="ledger", hint="a line end, for example, at its end"
+            "the ledger URL contains a control character", param="ledger", hint="check for a trailing newline"
         )
     if text.startswith(":memory:") or "?" in text:
         raise ConfigError(
-            "the embedded ledger is a plain file",
+            "a SQLite ledger URL must name a file; :memory: and query parameters are not supported",
             param="ledger",
-            hint="use sqlite:///file.db; for tests, a file in a temporary folder",
+            hint="use sqlite:///file.db; in tests, use a file in a temporary directory",
         )
     return Path(text)
 
@@ -79,28 +79,28 @@ def translate(exc: sqlite3.Error, path: Path) -> LedgerError | NotFound:
         extended = getattr(exc, "sqlite_errorcode", 0)
         if extended == sqlite3.SQLITE_BUSY_SNAPSHOT:
             return LedgerBusy(
-                f"{where}: this transaction read before it wrote, and another process wrote in between",
+                f"{where}: this transaction cannot write because another connection wrote after its first read",
                 hint="begin the transaction with BEGIN IMMEDIATE, or enqueue before reading",
             )
         return LedgerBusy(
             f"{where} is locked by another write transaction",
-            hint="trying again is safe; look for a long open write transaction on this file, "
+            hint="it is safe to retry; look for a long-running write transaction on this file, "
             "and if it is your own, pass its connection as connection=",
         )
     if code == sqlite3.SQLITE_FULL:
-        return LedgerFull(f"{where}: no space left", hint="free space; nothing was half-written")
+        return LedgerFull(f"{where}: no space left", hint="free some disk space; no partial data was written")
     if code == sqlite3.SQLITE_READONLY:
-        return LedgerReadOnly(f"{where} cannot be written", hint="check the file's and the folder's permissions")
+        return LedgerReadOnly(f"{where} cannot be written", hint="check the permissions of the file and its directory")
     if code == sqlite3.SQLITE_CANTOPEN:
         if _missing(path):
             return NotFound(f"{where} does not exist", param="ledger", hint="create it with: redrive init")
-        return LedgerReadOnly(f"{where} cannot be opened", hint="check the file's and the folder's permissions")
+        return LedgerReadOnly(f"{where} cannot be opened", hint="check the permissions of the file and its directory")
     if code == sqlite3.SQLITE_NOTADB:
         return NotALedger(f"{path} is not a SQLite database", hint="nothing was changed; choose another file")
     if code == sqlite3.SQLITE_CORRUPT:
-        return LedgerCorrupt(f"{where} is damaged", hint="stop all workers and restore from a backup")
+        return LedgerCorrupt(f"{where} is corrupt", hint="stop all workers and restore from a backup")
     if code == sqlite3.SQLITE_CONSTRAINT:
-        return LedgerCorrupt(f"{where} refused a change that contradicts what it holds: {exc}")
+        return LedgerCorrupt(f"{where} rejected a change that violates an integrity constraint: {exc}")
     if code == sqlite3.SQLITE_IOERR:
         return LedgerError(f"{where}: the disk reported an error ({exc.sqlite_errorname})")
     return LedgerError(f"{where}: {exc}")
@@ -225,7 +225,7 @@ def wal_defect() -> str | None:
     if fixed:
         return None
     return (
-        f"SQLite {sqlite3.sqlite_version} can lose what is committed while another connection checkpoints (3.51.3 does "
-        "not). redrive lets nobody write while it checkpoints; connections of your own to this file checkpoint by "
-        "themselves, unless each begins with PRAGMA wal_autocheckpoint = 0"
+        f"SQLite {sqlite3.sqlite_version} can lose transactions committed during another connection's checkpoint "
+        "(fixed in 3.51.3). redrive's own checkpoints are safe. If your application also connects to this file, "
+        "run PRAGMA wal_autocheckpoint = 0 on each of its connections"
     )

@@ -30,8 +30,8 @@ _FLOCK: Final = "hhqqi4x"
 _HANDLES: Final = "/dev/fd"
 NOBODY: Final = 0
 INSTEAD: Final = (
-    "close such connections before the fork (with SQLAlchemy: engine.dispose()), or start the process as a new "
-    "program: subprocess, or multiprocessing's spawn or forkserver"
+    "close your SQLite connections before forking (with SQLAlchemy: engine.dispose()), or start the process with "
+    "subprocess or multiprocessing's spawn or forkserver method"
 )
 
 
@@ -64,7 +64,7 @@ def check_begun_here(path: Path) -> None:
     """
     if fork.forked() and _writer(path) not in (os.getpid(), None):
         raise InvalidInput(
-            "the connection's transaction was begun before this process was forked, and is its parent's",
+            "the connection's transaction began before this process was forked and belongs to the parent process",
             param="connection",
             hint="open a connection in each process (with SQLAlchemy: engine.dispose(close=False) after the fork)",
         )
@@ -74,7 +74,7 @@ def check_lock(path: Path) -> None:
     """Raise :class:`LedgerError` if a write lock timeout was caused by a transaction inherited through a fork."""
     if fork.forked() and _writer(path) == NOBODY:
         raise LedgerError(
-            f"ledger {path}: this process was forked while a transaction was open on it, which can never end here",
+            f"ledger {path} is permanently locked in this process, which was forked while a transaction was open",
             hint=INSTEAD,
         )
 

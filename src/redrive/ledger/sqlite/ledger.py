@@ -58,10 +58,10 @@ def create(
     """
     path = path_of(url)
     if not path.parent.is_dir():
-        raise LedgerError(f"the folder {path.parent} does not exist", param="ledger", hint="create it first")
+        raise LedgerError(f"the directory {path.parent} does not exist", param="ledger", hint="create it first")
     if not path.exists() and not os.access(path.parent, os.W_OK | os.X_OK):
         raise LedgerReadOnly(
-            f"the folder {path.parent} cannot be written", param="ledger", hint="check its permissions"
+            f"the directory {path.parent} cannot be written", param="ledger", hint="check its permissions"
         )
     with GATE, contextlib.closing(connect(path, create=True)) as conn:
         if identify(conn, path):

@@ -165,9 +165,9 @@ def _check_names(conn: sqlite3.Connection, path: Path, todo: Sequence[Migration]
     taken = [f"{kind} {name!r}" for kind, name in there if name.lower() in wanted]
     if taken:
         raise Conflict(
-            f"ledger {path}: redrive needs a name that the application uses there: {', '.join(taken)}",
+            f"ledger {path}: existing objects have names that redrive needs: {', '.join(taken)}",
             param="ledger",
-            hint="nothing was changed; give redrive a file of its own, or rename what is there",
+            hint="nothing was changed; use a separate file for the ledger, or rename those objects",
         )
 
 

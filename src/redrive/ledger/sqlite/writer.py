@@ -174,7 +174,7 @@ class Writer:
                     self._commit_group(jobs)
                 except Exception:
                     # The commit succeeded, so callers must still receive their results.
-                    _log.exception("after a commit")
+                    _log.exception("a post-commit action failed; the transaction was committed")
                 self._hand_back(jobs)
             if stop:
                 return

@@ -23,7 +23,7 @@ BEGIN
     IF power + (CASE shown WHEN '' THEN length(ltrim(digits, '0')) - length(digits) ELSE length(shown) END) < 0 THEN
       RETURN sign || '0.0';
     END IF;
-    PERFORM {schema}.bad_input(what || ' holds a number that is not finite as a double', 'give it as a string');
+    PERFORM {schema}.bad_input(what || ' contains a number that is not finite as a double', 'pass it as a string');
   END;
   IF number = 0 THEN
     RETURN sign || '0.0';
@@ -100,8 +100,8 @@ BEGIN
       INTO result, keys, names
       FROM json_each(value) AS e(k, j), LATERAL (SELECT {schema}.bare(j)) AS b(v);
       IF names < keys AND unique_keys THEN
-        PERFORM {schema}.bad_input(what || ' has an object with a key twice',
-                                   'two readers may disagree on which counts');
+        PERFORM {schema}.bad_input(what || ' contains an object with a duplicate key',
+                                   'remove the duplicate: JSON parsers disagree on which value to keep');
       END IF;
       RETURN '{' || coalesce(result, '') || '}';
     ELSE
@@ -110,7 +110,7 @@ BEGIN
       END IF;
       -- 8192 bits.
       IF length(token) > 2466 AND length(ltrim(token, '-')) > 2466 THEN
-        PERFORM {schema}.bad_input(what || ' holds an integer of too many digits', 'give it as a string');
+        PERFORM {schema}.bad_input(what || ' contains an integer with too many digits', 'pass it as a string');
       END IF;
       RETURN CASE token WHEN '-0' THEN '0' ELSE token END;
   END CASE;
@@ -133,7 +133,7 @@ BEGIN
   -- From here on every backslash begins an escape.
   plain := replace(plain, slash || slash, slash || 'u005c');
   IF plain ~* replace('@@ud[89ab]..(?!@@ud[c-f])|(?<!@@ud[89ab]..)@@ud[c-f]', '@', slash) THEN
-    PERFORM {schema}.bad_input(what || ' holds a lone surrogate, which is not text', 'send valid Unicode');
+    PERFORM {schema}.bad_input(what || ' contains a lone surrogate, which is invalid Unicode', 'send valid Unicode');
   END IF;
   IF strpos(plain, slash || 'u0000') > 0 THEN
     hidden := encode(sha256({schema}.utf8(plain)), 'hex');

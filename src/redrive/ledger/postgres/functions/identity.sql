@@ -40,10 +40,10 @@ BEGIN
     RETURN {schema}.item('n', decode('', 'hex'));
   END IF;
   IF value = 'NaN' OR value <> trunc(value) THEN
-    PERFORM {schema}.bad_input('a number in a key must be an integer', 'give a fraction as text');
+    PERFORM {schema}.bad_input('a number in a key must be an integer', 'pass fractional numbers as text');
   END IF;
   IF abs(value) >= 115792089237316195423570985008687907853269984665640564039457584007913129639936 THEN
-    PERFORM {schema}.bad_input('an integer key part is limited to 256 bits', 'give it as text');
+    PERFORM {schema}.bad_input('an integer key part is limited to 256 bits', 'pass it as text');
   END IF;
   RETURN {schema}.item('i', {schema}.utf8(trunc(value)::text));
 END
@@ -172,8 +172,8 @@ DECLARE
 BEGIN
   IF lower(left(id, length(prefix) + 1) COLLATE "C") <> prefix || '_' OR tail !~ '^[0-9a-hjkmnp-tv-z]{26}$'
      OR left(tail, 1) > '7' THEN
-    PERFORM {schema}.bad_input('this is not a ' || prefix || '_ ID',
-                               'expected is ' || prefix || '_ and 26 characters of base32');
+    PERFORM {schema}.bad_input('invalid ' || prefix || '_ ID',
+                               'expected ' || prefix || '_ followed by 26 base32 characters');
   END IF;
   SELECT string_agg((strpos('0123456789abcdefghjkmnpqrstvwxyz', substr(tail, n, 1)) - 1)::bit(5)::text, '' ORDER BY n)
     INTO bits FROM generate_series(1, 26) AS n;
@@ -196,7 +196,7 @@ BEGIN
   -- From here on every backslash begins an escape.
   inner_text := replace(inner_text, slash || slash, slash || 'u005c');
   IF inner_text ~* replace('@@ud[89ab]..(?!@@ud[c-f])|(?<!@@ud[89ab]..)@@ud[c-f]', '@', slash) THEN
-    PERFORM {schema}.bad_input(what || ' holds a lone surrogate, which is not text');
+    PERFORM {schema}.bad_input(what || ' contains a lone surrogate, which is invalid Unicode');
   END IF;
   RETURN (SELECT string_agg({schema}.utf8(('"' || piece || '"')::json #>> '{}'), decode('00', 'hex') ORDER BY n)
           FROM unnest(string_to_array(inner_text, slash || 'u0000')) WITH ORDINALITY AS u(piece, n));
@@ -233,10 +233,10 @@ BEGIN
     ELSE
       IF token !~ '^-?[0-9]+$' THEN
         PERFORM {schema}.bad_input('a number in a key must be an integer, without a fraction or an exponent',
-                                   'give other numbers as strings');
+                                   'pass other numbers as strings');
       END IF;
       IF length(token) > 79 THEN
-        PERFORM {schema}.bad_input('an integer key part is limited to 256 bits', 'give it as a string');
+        PERFORM {schema}.bad_input('an integer key part is limited to 256 bits', 'pass it as a string');
       END IF;
       RETURN {schema}.part(token::numeric);
   END CASE;
@@ -258,12 +258,12 @@ BEGIN
   END IF;
   IF NOT EXISTS (SELECT FROM unnest(parts) AS p WHERE p NOT IN ('null', '""') AND NOT p ~ '^[[][[:space:]]*[]]$') THEN
     PERFORM {schema}.bad_input(param || ' is missing',
-      'give the work its natural identity; for work that has none, a random UUID as a string');
+      'pass an idempotency key such as an order ID, or a random UUID string to skip deduplication');
   END IF;
   encoded := CASE WHEN left(token, 1) = '[' THEN {schema}.key_part(key, 1)
                   ELSE {schema}.item('l', {schema}.key_part(key, 1)) END;
   IF octet_length(encoded) > 4096 THEN
-    PERFORM {schema}.bad_input(param || ' is longer than 4096 encoded bytes', 'a longer one is a payload in disguise');
+    PERFORM {schema}.bad_input(param || ' is longer than 4096 encoded bytes', 'use a shorter ID or a hash');
   END IF;
   RETURN encoded;
 END

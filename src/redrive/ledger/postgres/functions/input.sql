@@ -13,11 +13,11 @@ BEGIN
   IF value COLLATE "C" ~ '^[A-Za-z0-9_.:-]{1,200}$' THEN
     RETURN;
   ELSIF value IS NULL OR value = '' THEN
-    PERFORM {schema}.bad_input(param || ' must not be empty', 'give 1 to 200 characters');
+    PERFORM {schema}.bad_input(param || ' must not be empty', 'use 1 to 200 characters');
   ELSIF length(value) > 200 THEN
-    PERFORM {schema}.bad_input(param || ' is longer than 200 characters', 'give 1 to 200 characters');
+    PERFORM {schema}.bad_input(param || ' is longer than 200 characters', 'use 1 to 200 characters');
   ELSIF value COLLATE "C" ~ controls THEN
-    PERFORM {schema}.bad_input(param || ' contains a control character', 'remove it: names are shown to people');
+    PERFORM {schema}.bad_input(param || ' contains a control character', 'remove the control character');
   ELSIF value COLLATE "C" ~ ('^' || spaces || '|' || spaces || '$') THEN
     PERFORM {schema}.bad_input(param || ' begins or ends with white space', 'trim it');
   END IF;
@@ -31,8 +31,8 @@ BEGIN
     RETURN;
   END IF;
   PERFORM {schema}.check_label(value, param);
-  PERFORM {schema}.bad_input(param || ' is not a name',
-    'it may hold ASCII letters, digits and _ . : - only, and begins with a letter, digit or _');
+  PERFORM {schema}.bad_input(param || ' is not a valid name',
+    'use only ASCII letters, digits and _ . : -, starting with a letter, digit or _');
 END
 $$;
 
@@ -63,7 +63,7 @@ CREATE OR REPLACE FUNCTION {schema}.instant_us(value timestamptz, param text) RE
 LANGUAGE plpgsql IMMUTABLE AS $$
 BEGIN
   IF NOT isfinite(value) THEN
-    PERFORM {schema}.bad_input(param || ' is not a point in time', 'give a finite time');
+    PERFORM {schema}.bad_input(param || ' must be a finite timestamp', 'for example 2026-01-31T12:00:00Z');
   END IF;
   RETURN (extract(epoch FROM date_trunc('second', value, 'UTC'))::bigint * 1000000
           + extract(microseconds FROM value)::bigint % 1000000);
@@ -91,11 +91,11 @@ DECLARE
 BEGIN
   IF shown !~* ('^[0-9]{4}-[0-9]{2}-[0-9]{2}[t ][0-9]{2}:[0-9]{2}(:[0-9]{2}([.][0-9]{1,6})?)?'
                 || '(z|[+-][0-9]{2}(:?[0-9]{2})?)$') THEN
-    PERFORM {schema}.bad_input(param || ' is not a time with a zone', 'for example 2026-01-31T12:00:00Z');
+    PERFORM {schema}.bad_input(param || ' must be a timestamp with a time zone', 'for example 2026-01-31T12:00:00Z');
   END IF;
   RETURN shown::timestamptz;
 EXCEPTION WHEN datetime_field_overflow OR invalid_datetime_format THEN
-  PERFORM {schema}.bad_input(param || ' is not a time', 'for example 2026-01-31T12:00:00Z');
+  PERFORM {schema}.bad_input(param || ' is not a valid timestamp', 'for example 2026-01-31T12:00:00Z');
 END
 $$;
 
@@ -108,7 +108,7 @@ BEGIN
   RETURN {schema}.text_of(member, param)::interval;
 EXCEPTION WHEN datetime_field_overflow OR invalid_datetime_format OR interval_field_overflow
                OR numeric_value_out_of_range THEN
-  PERFORM {schema}.bad_input(param || ' is not a length of time', 'give seconds, or text such as 15 minutes');
+  PERFORM {schema}.bad_input(param || ' is not a valid duration', 'pass seconds, or a string such as "15 minutes"');
 END
 $$;
 
@@ -129,7 +129,7 @@ BEGIN
   IF member IS NULL OR json_typeof(member) = 'null' THEN
     RETURN NULL;
   ELSIF json_typeof(member) <> 'string' THEN
-    PERFORM {schema}.bad_input(param || ' must be a string', 'give a JSON value as payload');
+    PERFORM {schema}.bad_input(param || ' must be a string', 'use payload to send a JSON value');
   END IF;
   RETURN {schema}.json_string_bytes({schema}.bare(member), param);
 END
@@ -150,7 +150,7 @@ BEGIN
     PERFORM {schema}.bad_input(param || ' must be text or an integer', 'for example "15 minutes"');
   END IF;
   IF us NOT BETWEEN 0 AND 316224000000000 THEN    -- 3660 days
-    PERFORM {schema}.bad_input(param || ' is out of range', 'give at most ten years');
+    PERFORM {schema}.bad_input(param || ' is out of range', 'use a duration from zero to ten years');
   ELSIF NOT is_text AND param LIKE '%max_age' AND us BETWEEN 1 AND 316224000 AND
         (us < 1000000 OR us % CASE WHEN us % 1000 > 0 THEN 60 ELSE 86400 END = 0) THEN
     RAISE WARNING 'redrive: %=% is % microseconds', param, us, us
@@ -170,10 +170,10 @@ DECLARE
 BEGIN
   IF json_typeof(given) <> 'object' THEN
     PERFORM {schema}.bad_input(param || ' must be an object',
-                               'give the fields of Policy, for example {"max_attempts": 5}');
+                               'pass retry policy fields, for example {"max_attempts": 5}');
   END IF;
   FOR name IN SELECT key FROM json_each(given) WHERE NOT values_of ? key LOOP
-    PERFORM {schema}.bad_input(param || ' has a field that no policy has', 'the fields are ' ||
+    PERFORM {schema}.bad_input(param || ' has an unknown field', 'the fields are ' ||
       (SELECT string_agg(f, ', ' ORDER BY f COLLATE "C") FROM jsonb_object_keys(values_of) AS f));
   END LOOP;
   values_of := values_of || given::jsonb;
@@ -184,9 +184,9 @@ BEGIN
   IF jsonb_typeof(values_of -> 'max_attempts') <> 'number' OR values_of ->> 'max_attempts' !~ '^-?[0-9]+$' THEN
     PERFORM {schema}.bad_input(param || ': max_attempts must be an integer');
   ELSIF (values_of ->> 'max_attempts')::numeric NOT BETWEEN 1 AND 1000 THEN
-    PERFORM {schema}.bad_input(param || ': max_attempts is out of range', 'give 1 to 1000');
+    PERFORM {schema}.bad_input(param || ': max_attempts is out of range', 'use 1 to 1000');
   ELSIF (values_of ->> 'max_age')::bigint = 0 THEN
-    PERFORM {schema}.bad_input(param || ': max_age is out of range', 'give more than zero');
+    PERFORM {schema}.bad_input(param || ': max_age is out of range', 'use a positive duration');
   ELSIF (values_of ->> 'floor')::bigint > (values_of ->> 'cap')::bigint THEN
     PERFORM {schema}.bad_input(param || ': floor must not be more than cap');
   ELSIF jsonb_typeof(values_of -> 'factor') <> 'number' OR (values_of ->> 'factor')::numeric NOT BETWEEN 1 AND 1000 THEN
@@ -241,7 +241,7 @@ DECLARE
 BEGIN
   SELECT w.safe, w.hidden INTO safe, hidden FROM {schema}.without_nul(items, 'items') AS w;
   IF safe IS NULL OR json_typeof(safe) <> 'array' THEN
-    PERFORM {schema}.bad_input('items must be an array', 'give an array of objects');
+    PERFORM {schema}.bad_input('items must be an array', 'pass an array of objects');
   END IF;
   FOR n, members, vals IN
     SELECT a.o, array_agg(e.key), array_agg(CASE hidden WHEN '' THEN e.value
@@ -252,13 +252,13 @@ BEGIN
   LOOP
     place := 'item ' || n || ': ';
     IF members = '{NULL}' THEN
-      PERFORM {schema}.bad_input(place || 'this is not an object',
-                                 'give an object with ' || array_to_string(known, ', '));
+      PERFORM {schema}.bad_input(place || 'expected a non-empty object',
+                                 'the fields are ' || array_to_string(known, ', '));
     ELSIF NOT members <@ known THEN
-      PERFORM {schema}.bad_input(place || 'there is a member that is not known', 'known are ' ||
+      PERFORM {schema}.bad_input(place || 'unknown field', 'the fields are ' ||
                                  array_to_string(known, ', '));
     ELSIF (SELECT count(DISTINCT m) FROM unnest(members) AS m) < cardinality(members) THEN
-      PERFORM {schema}.bad_input(place || 'there is a member twice');
+      PERFORM {schema}.bad_input(place || 'duplicate field');
     END IF;
     RETURN NEXT;
   END LOOP;
@@ -296,11 +296,11 @@ BEGIN
     PERFORM {schema}.check_label(destination, place || 'destination');
   END IF;
   IF handler = 'webhook' THEN
-    PERFORM {schema}.bad_input(place || 'webhooks are published, not enqueued', 'use publish()');
+    PERFORM {schema}.bad_input(place || 'webhooks cannot be enqueued as jobs', 'use publish()');
   ELSIF priority IS NULL OR priority NOT BETWEEN 0 AND 3 THEN
     PERFORM {schema}.bad_input(place || 'priority must be 0, 1, 2 or 3');
   ELSIF delay IS NOT NULL AND at IS NOT NULL THEN
-    PERFORM {schema}.bad_input(place || 'both delay and at are given', 'give one of the two');
+    PERFORM {schema}.bad_input(place || 'delay and at cannot be used together', 'pass only one of them');
   END IF;
   SELECT h.envelope_version, h.policy_version, h.max_attempts, h.max_age
   INTO envelope, policy_version, max_attempts, max_age
@@ -310,7 +310,7 @@ BEGIN
     FROM {schema}.policy_of(policy, place || 'policy') AS p;
   ELSIF policy_version IS NULL THEN
     PERFORM {schema}.bad_input(place || 'no worker has registered a handler "' || handler || '"',
-      'check its name, start a worker that has it, or pass the policy that this job is to have; {} is the default one');
+      'check the name, start a worker that has this handler, or pass a retry policy ({} for the default)');
   END IF;
   IF delay IS NOT NULL THEN
     wait := round(extract(epoch FROM delay) * 1000000)::bigint;
@@ -321,7 +321,7 @@ BEGIN
   IF at IS NOT NULL THEN
     due := {schema}.instant_us(at, place || 'at');
     IF due - {schema}.clock_us() > ten_years THEN
-      PERFORM {schema}.bad_input(place || 'at is longer than ten years from now');
+      PERFORM {schema}.bad_input(place || 'at is more than ten years in the future');
     END IF;
   END IF;
   id := {schema}.delivery_id(handler, tenant, {schema}.key_of(key, place || 'key'));
@@ -345,15 +345,15 @@ DECLARE
   value json;
 BEGIN
   IF (payload IS NULL) = (body IS NULL) THEN
-    PERFORM {schema}.bad_input(place || 'give payload or body, one of the two',
-                               'payload is a JSON value; body is bytes, sent as they are');
+    PERFORM {schema}.bad_input(place || 'exactly one of payload and body is required',
+                               'use payload for a JSON value, or body for raw bytes');
   ELSIF payload IS NOT NULL THEN
     RETURN {schema}.utf8({schema}.canonical_json(payload, place || 'the payload'));
   ELSIF is_json THEN
     BEGIN
       value := convert_from(body, 'UTF8')::json;
     EXCEPTION WHEN character_not_in_repertoire OR invalid_text_representation OR statement_too_complex THEN
-      PERFORM {schema}.bad_input(place || 'the body is not JSON in UTF-8', 'send JSON, or say another content_type');
+      PERFORM {schema}.bad_input(place || 'the body is not JSON in UTF-8', 'send JSON, or set another content_type');
     END;
     PERFORM {schema}.canonical_json(value, place || 'the body', false);
   END IF;
@@ -374,7 +374,7 @@ BEGIN
     PERFORM {schema}.check_label(scope, place || 'scope');
   END IF;
   IF content_type IS NULL OR length(content_type) > 200 OR content_type COLLATE "C" !~ '^[ -~]*/[ -~]*$' THEN
-    PERFORM {schema}.bad_input(place || 'the content type is not one', 'for example application/json');
+    PERFORM {schema}.bad_input(place || 'the content type is invalid', 'for example application/json');
   END IF;
   bytes := {schema}.body_of(payload, body, media = 'application/json' OR right(media, 5) = '+json', place);
   PERFORM {schema}.check_size(octet_length(bytes), place || 'the payload');

@@ -10,9 +10,9 @@ DECLARE
 BEGIN
   PERFORM {schema}.check_environment(run_schedule.environment);
   IF NOT EXISTS (SELECT 1 FROM {schema}.job_schedule s WHERE s.name = run_schedule.schedule) THEN
-    PERFORM {schema}.bad_input('there is no such schedule', 'a worker brings its schedules along');
+    PERFORM {schema}.bad_input('there is no such schedule', 'check the name, or start a worker that defines it');
   ELSIF due_us > now_us THEN
-    PERFORM {schema}.bad_input('at has not come yet', 'a run is for a time that has come');
+    PERFORM {schema}.bad_input('at must not be in the future', 'pass a past time, or omit at to run now');
   END IF;
   INSERT INTO {schema}.job_occurrence AS o (schedule, due_at, decision, decided_at, actor)
   VALUES (run_schedule.schedule, due_us, 'requested', now_us, {schema}.producer())
