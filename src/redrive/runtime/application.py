@@ -1,4 +1,4 @@
-"""The application, as the runtime sees it."""
+"""The interface that the worker runtime needs from an application."""
 
 from __future__ import annotations
 

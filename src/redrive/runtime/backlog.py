@@ -1,4 +1,4 @@
-"""What is due for an application, and when there is more to do."""
+"""Queries about an application's remaining work. All of them block."""
 
 from __future__ import annotations
 
@@ -18,22 +18,20 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Rest(Record):
-    """How a burst of work ended: nothing of its handlers is due, but for what closed gates keep back."""
+    """The result of a burst run, which ends when no due delivery can be claimed."""
 
     next_due_at: int | None
-    """When there is more to do for these handlers, in ledger microseconds UTC: a delivery or a schedule is due, or a
-    gate opens.
-    None: nothing waits for a time."""
+    """When a delivery or schedule is next due or unblocked, in UTC microseconds of ledger time. None if never."""
     next_due_us: int | None
-    """How long until then."""
+    """Microseconds until ``next_due_at``, or None."""
     due_elsewhere: Count = NONE
-    """What is due for handlers, or envelope versions of them, that this worker does not have."""
+    """Due deliveries for handlers or envelope versions that this worker does not have."""
     kept_back: Count = NONE
-    """What is due for its own, behind a pause, a block, an open breaker or a used-up rate."""
+    """Due deliveries for this worker's handlers that a pause, block, circuit breaker or rate limit delays."""
 
 
 def rest(app: Application, next_due_at: int | None, kept: Count) -> Rest:
-    """When there is more to do, seen from now. Blocks."""
+    """Build the result of a burst run, taking upcoming schedules into account."""
     now = app.ledger.estimate()
     if app.known_schedules:
         coming = app.ledger.read_sync(lambda tx: schedules.next_at(tx, now, app.known_schedules))
@@ -43,32 +41,32 @@ def rest(app: Application, next_due_at: int | None, kept: Count) -> Rest:
 
 
 def due_elsewhere(app: Application) -> Count:
-    """How much is due that this application cannot execute. Blocks."""
+    """Count due deliveries that this application has no handler for."""
     ledger = app.ledger
     return ledger.read_sync(lambda tx: fleet.due_elsewhere(tx, ledger.estimate(), _routes(app)))
 
 
 def kept_back(app: Application) -> tuple[Count, int | None]:
-    """How much that is due for this application gates keep back, and when the first of it may go on. Blocks."""
+    """Return the count of this application's due but blocked deliveries, and when the first is unblocked."""
     ledger = app.ledger
     return ledger.read_sync(lambda tx: fleet.kept_back(tx, ledger.estimate(), _routes(app)))
 
 
 def is_idle(app: Application) -> bool:
-    """Whether nothing that this application can execute waits or runs. Blocks."""
+    """Return whether this application's handlers have no waiting or running deliveries."""
     return not asyncio.run(app.ledger.outstanding(_routes(app)))
 
 
 def _routes(app: Application) -> list[fleet.Route]:
-    """What a worker of this application executes."""
+    """Return the ``(handler, envelope version)`` pairs that this application can run."""
     routes = [(job.name, version) for job in app.job_handlers.values() for version in sorted(job.envelope_versions)]
     return [*routes, (WebhookHandler.name, CURRENT)]
 
 
 def next_due(app: Application) -> Rest:
-    """When there is more to do for this application. Blocks."""
+    """Report when this application next has work to do."""
     kept, opens_at = kept_back(app)
-    # What is kept back has been due for long: the next time is that of something else, or when its gate opens.
+    # Blocked deliveries are already due, so use their unblock time or the next future due time.
     after = app.ledger.estimate() if kept.count else -1
     later = asyncio.run(app.ledger.next_due(_routes(app), after))
     return rest(app, min((at for at in (later, opens_at) if at is not None), default=None), kept)

@@ -1,4 +1,4 @@
-"""Garbage collection in a process that works: as thorough as Python's own, and less often about nothing."""
+"""Garbage collector tuning for worker processes."""
 
 from __future__ import annotations
 
@@ -8,21 +8,20 @@ from collections.abc import Iterator
 from typing import Final
 
 YOUNG: Final = 10_000
-"""New objects after which the youngest are looked through. Python's 700 come with every few jobs."""
+"""Allocations between young collections. A threshold of 700, Python's traditional default, fires every few jobs."""
 
 
 @contextlib.contextmanager
 def collected_less_often() -> Iterator[None]:
-    """Set aside what is there, the application and its libraries, which a full collection walks through in vain.
+    """Freeze long-lived startup objects and raise the collection threshold for the duration of the block.
 
-    Everything is as before afterwards. Where somebody has switched collection off, or has set objects aside, nothing
-    is changed.
+    Do nothing if the application has disabled the collector or frozen objects itself.
     """
     if not gc.isenabled() or gc.get_freeze_count():
         yield
         return
     before = gc.get_threshold()
-    gc.collect()  # what is set aside is not freed, garbage neither
+    gc.collect()  # frozen garbage would not be freed
     gc.freeze()
     gc.set_threshold(max(before[0], YOUNG), *before[1:])
     try:

@@ -1,10 +1,10 @@
-"""Children that attempt one delivery at a time: what may have killed a worker must not do it to others twice.
+"""Isolated child processes for deliveries that may have crashed a worker.
 
-A delivery whose worker was lost is attempted next in a child with one slot. Which of a lost worker's deliveries it
-was nobody knows, so all of them are: each in its turn, several children side by side, each child one after the other
-without starting anew. The one that kills is alone when it does, and only its own budget pays; the others have lost the
-one attempt that they had when the worker died, and no more. So the loss of a whole node costs its deliveries a turn in
-a few children on each worker that is left, and not a queue of one.
+When a worker dies, any of its deliveries could be the cause, so each is retried in a child process with one slot. A
+delivery that crashes again then uses only its own retry budget, and the others lose just the interrupted attempt.
+
+Every worker can run several children, and reuses each for successive deliveries, so recovery from the loss of a whole
+node is still parallel.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ if TYPE_CHECKING:
     from redrive.runtime.application import Application
 
 IDLE_S: Final = 10.0
-"""A child that had nothing to do for so long ends."""
+"""Idle seconds after which a child exits."""
 BURST_IDLE_S: Final = 1.0
-"""The same for a burst's, which waits for them."""
+"""Idle seconds after which a child exits in a burst run, which waits for its children."""
 START_S: Final = 60.0
-"""A child that takes longer to begin does something else: it is killed."""
+"""Seconds that a child may take to start before it is killed."""
 USELESS: Final = 3
-"""After so many children in a row that could not begin, the next is tried a minute later, and one each time."""
+"""Consecutive startup failures after which only one child is tried per ``PAUSE_S``."""
 PAUSE_S: Final = 60.0
 READY: Final = b"r"
 WORKED: Final = b"w"
@@ -45,24 +45,24 @@ NEEDED: Final = (
     "WorkerSettings(solo_app='module:object')"
 )
 _SCRIPT: Final = ("__main__", "__mp_main__")
-"""What a script is called: ``multiprocessing`` gives it the second name."""
+"""Module names of the main script. ``multiprocessing`` uses the second."""
 _log = logging.getLogger("redrive.worker")
 _child = threading.Event()
 Command = Callable[[int], Sequence[str]]
-"""The argument list of one child; its argument is the file descriptor that joins it to this process."""
+"""A function that builds a child's command line from the file descriptor that connects it to the parent."""
 
 
 class _Child:
-    """One child, and a thread that listens to it. ``told`` is called in that thread when there is something new."""
+    """A child process and its monitor thread, which calls ``told`` on each state change."""
 
     def __init__(self, process: subprocess.Popen[bytes], joint: socket.socket, told: Callable[[], None]) -> None:
         self.process = process
         self.joint = joint
         self.started = time.monotonic()
         self.begun = False
-        """It can attempt what this worker can."""
+        """Whether the child has reported that it is ready."""
         self.worked = False
-        """It has had something to attempt: it has said so, or died of it."""
+        """Whether the child has claimed a delivery, as shown by its report or by a crash."""
         self.ended = False
         self._told = told
         self.thread = threading.Thread(target=self._wait, name="redrive-solo", daemon=True)
@@ -80,16 +80,16 @@ class _Child:
         self._told()
 
     def let_go(self) -> None:
-        """It drains and ends, as when this process is gone."""
+        """Shut down the socket, which makes the child drain and exit as if the parent had died."""
         with contextlib.suppress(OSError):
             self.joint.shutdown(socket.SHUT_RDWR)
 
 
 class SoloChildren:
-    """Up to ``most`` children, started as they are wanted, ended by themselves or with this process.
+    """A pool of up to ``most`` isolated processes, started on demand. They exit when idle or with the parent.
 
-    ``hello`` is sent to each child first, ``environment`` is theirs beside this process's own. ``told`` is called, in
-    any thread, when another child may be of use.
+    ``hello`` is the first message to each child, and ``environment`` adds to its environment variables. ``told`` is
+    called, from any thread, when a child changes state.
     """
 
     def __init__(
@@ -111,18 +111,20 @@ class SoloChildren:
         self._useless = 0
         self._useless_until = 0.0
         self._vain = 0
-        """Rounds of children, in a row, none of which has found anything: it may be behind a gate for hours."""
+        """Consecutive rounds in which no child found work. Used to back off, as work may be blocked for hours."""
         self._vain_until = 0.0
         self._round_worked = False
         self.started = 0
-        """Children, so far."""
+        """Total number of children started."""
 
     def wanted(self) -> bool | None:
-        """There is something to attempt alone: see to it. False: children are of no use here. None: it is seen to, and
-        the last that looked found nothing, since a gate keeps it back.
+        """Start children as needed for due deliveries that require isolation.
 
-        While one has had nothing yet, no other is started: what is due may be what it will take, or behind a gate. If
-        something is due still when each has had something, there are to be twice as many.
+        The pool doubles only after every child has claimed something. Until then, an existing child may be about to
+        claim the due work, or that work may be blocked.
+
+        Returns:
+            True if children handle the work, False if they cannot start, or None if they recently found it blocked.
         """
         self._look()
         now = time.monotonic()
@@ -136,7 +138,7 @@ class SoloChildren:
         return time.monotonic() >= self._useless_until
 
     def _look(self) -> None:
-        """What has become of the children. Killed by what they attempted, they did what they are for."""
+        """Collect exited children and kill those stuck in startup. A crash during an attempt is expected."""
         now = time.monotonic()
         for child in self._children:
             if child.ended:
@@ -156,7 +158,7 @@ class SoloChildren:
         status = child.process.returncode
         if not child.begun:
             self._failed(f"the last ended with status {status}")
-            self._round_worked = True  # it is no sign that there was nothing to do
+            self._round_worked = True  # a startup failure does not mean that there was no work
             return
         self._useless = 0
         self._round_worked = self._round_worked or child.worked
@@ -180,7 +182,7 @@ class SoloChildren:
     def _start(self) -> None:
         try:
             child = self._new_child()
-        except (OSError, RuntimeError) as exc:  # no process, descriptor or thread to be had
+        except (OSError, RuntimeError) as exc:  # out of processes, file descriptors or threads
             self._failed(str(exc))
             return
         self.started += 1
@@ -206,19 +208,19 @@ class SoloChildren:
         return child
 
     def join(self) -> None:
-        """Wait until every child has ended by itself, or has been told to. Blocks."""
+        """Block until every child has exited."""
         for child in self._children:
             child.thread.join()
 
     def drain(self, within_s: float) -> None:
-        """Every child is to drain and to end within so long. Says so, and does not wait; the first call counts."""
+        """Ask the children to drain and exit within ``within_s`` seconds, without waiting. Later calls do nothing."""
         if self._drain_at is None:
             self._drain_at = time.monotonic() + within_s
             for child in self._children:
                 child.let_go()
 
     def close(self, within_s: float) -> None:
-        """As :meth:`drain`, and wait; what takes longer is killed. Blocks."""
+        """Drain the children, wait for them, and kill any that miss the deadline."""
         self.drain(within_s)
         assert self._drain_at is not None
         for child in self._children:
@@ -231,16 +233,16 @@ class SoloChildren:
 
 
 class Found:
-    """Where a new process finds an application: ``name`` in ``module``, or in the script ``file``."""
+    """The import location of an application: the global ``name`` in ``module`` or in the script ``file``."""
 
     def __init__(self, module: str | None, file: str | None, name: str) -> None:
         self.module, self.file, self.name = module, file, name
 
 
 def module_of(name: str) -> tuple[str | None, str | None]:
-    """How another process imports a module of this one: by its name or, a script, by its file. Neither: it cannot.
+    """Return ``(module, None)`` or ``(None, script path)`` for importing a module in another process.
 
-    What stands under ``if __name__ == "__main__"`` does not run there.
+    Return ``(None, None)`` if that is impossible. The import skips code under ``if __name__ == "__main__"``.
     """
     if name not in _SCRIPT:
         return name, None
@@ -253,14 +255,14 @@ def module_of(name: str) -> tuple[str | None, str | None]:
 
 
 def spec_of(application: object) -> Found | None:
-    """Where a new process finds the application, or None: it is in no module's globals.
+    """Find the module global that holds ``application``, or return None.
 
-    Modules stand in the order in which their import was complete: whoever made the application comes before those who
-    took it from there (a console, whose import would start another), and a script is in front of all, but last here.
+    ``sys.modules`` is ordered by import completion, so the defining module precedes its importers, which may have side
+    effects such as starting a console. The main script is listed first but used only as a last resort.
     """
     found = None
     for module, where in list(sys.modules.items()):
-        # Anything may stand there.
+        # sys.modules can contain arbitrary objects.
         for name, value in list(getattr(where, "__dict__", {}).items()):
             if value is application and module_of(module) != (None, None):
                 found = Found(*module_of(module), name)
@@ -272,8 +274,9 @@ def spec_of(application: object) -> Found | None:
 def children_of(
     app: Application, command: Sequence[str] | None, told: Callable[[], None], idle_s: float
 ) -> SoloChildren | None:
-    """Children for what must be attempted alone. None: there are to be none, or they could not find the application, or
-    would do again what this process's script has done.
+    """Create the pool of isolated processes.
+
+    Return None if they are disabled, could not import the application, or would repeat the main script's side effects.
     """
     settings = app.worker_settings
     if settings.children == 0:
@@ -315,7 +318,7 @@ def children_of(
 
 
 def no_children(app: Application) -> Callable[[], bool]:
-    """Where no child can do it; says so once there is something to do."""
+    """Return an ``on_solo`` callback that warns once that isolated processes are unavailable."""
     said = False
 
     def wanted() -> bool:
@@ -335,12 +338,12 @@ def no_children(app: Application) -> Callable[[], bool]:
 
 
 def be_a_child() -> None:
-    """From here on this process attempts alone, and does nothing else."""
+    """Mark this process as an isolated child."""
     _child.set()
 
 
 def check_no_child() -> None:
-    """Raises :class:`ConfigError` where a worker is begun by importing its application in a child."""
+    """Raise :class:`ConfigError` in an isolated child, where importing the application must not start a worker."""
     if _child.is_set():
         raise ConfigError(
             "importing the application begins a worker",

@@ -1,4 +1,4 @@
-"""What jobs ask of the ledger: an outcome that commits with the caller's own transaction, and whether to begin."""
+"""Ledger access for running jobs: recording an outcome in the handler's transaction, and checking for pauses."""
 
 from __future__ import annotations
 
@@ -17,26 +17,26 @@ if TYPE_CHECKING:
 
 
 class Effects:
-    """What handlers' contexts close with, and ask. ``ledger`` opens it, ``random`` returns a float in [0, 1)."""
+    """The ledger operations behind a handler's context. ``ledger()`` opens it, and ``random()`` is in [0, 1)."""
 
     def __init__(self, ledger: Callable[[], Ledger], random: Callable[[], float]) -> None:
         self._ledger = ledger
         self._random = random
 
     def close_in(self, connection: Any, lease: Lease, outcome: Outcome) -> Closed:
-        """Close an attempt in the caller's transaction; see :meth:`redrive.worker.context.Context.close_in`."""
+        """Record an outcome in the handler's transaction. See :meth:`redrive.worker.context.Context.close_in`."""
         return self._ledger().run_in(connection, self._closing(lease, outcome))
 
     async def close_in_async(self, connection: Any, lease: Lease, outcome: Outcome) -> Closed:
-        """As :meth:`close_in`, on an async connection."""
+        """Record an outcome in the handler's transaction on an async connection."""
         return await self._ledger().run_in_async(connection, self._closing(lease, outcome))
 
     async def was_closed(self, lease: Lease) -> bool:
-        """Whether the caller's transaction was committed."""
+        """Return whether the attempt's outcome was committed."""
         return await self._ledger().read(lambda tx: bool(tx.rows(sql("attempt_find"), (lease.seq, lease.fence))))
 
     def stopped(self, lease: Lease) -> bool:
-        """Whether a pause or a block stands over a lease by now. Blocks."""
+        """Return whether a pause or block now applies to the lease. This call blocks."""
         ledger = self._ledger()
         at = (lease.handler, lease.destination, lease.tenant)
         over = ledger.read_sync(lambda tx: gates.over(tx, ledger.estimate(), *at))

@@ -1,4 +1,4 @@
-"""What the script of this process would do a second time if a child imported it."""
+"""Detection of side effects that a child process would repeat by importing the main script."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ _PREPARES: Final = (
     *("logging.*", "warnings.*", "sys.path.*", "os.environ.*"),
     *("*.init", "*.setup", "*load_dotenv", "*.handler(*)", "*.schedule(*)", "*.confirm(*)"),
 )
-"""Calls that a statement may consist of: they prepare the process that makes them."""
+"""Patterns of setup calls that affect only the current process and are safe to repeat."""
 _ACTS: Final = ("enqueue", "publish", "run")
-"""How the names of methods begin that act, also where their result is assigned."""
+"""Prefixes of method names that count as side effects even in an assignment."""
 
 
 def repeats() -> str | None:
-    """The first thing that it would do again; None: outside of its guard it imports, defines and assigns."""
+    """Explain why the main script is unsafe to import, or return None if it is safe."""
     file = getattr(sys.modules["__main__"], "__file__", None) or "<stdin>"
     name = Path(file).name
     try:
@@ -36,7 +36,7 @@ def repeats() -> str | None:
 
 
 def _acting(nodes: Iterable[ast.AST]) -> Iterator[int]:
-    """The lines of what acts as the script is imported."""
+    """Yield the line numbers of code that has side effects on import."""
     for node in nodes:
         match node:
             case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ClassDef() | ast.Lambda():
@@ -51,7 +51,7 @@ def _acting(nodes: Iterable[ast.AST]) -> Iterator[int]:
 
 
 def _prepares(value: ast.expr) -> bool:
-    """Whether a statement that is nothing but this value, a docstring for example, may be repeated."""
+    """Return whether an expression statement, such as a docstring or setup call, is safe to repeat."""
     if not isinstance(value, ast.Call):
         return isinstance(value, ast.Constant)
     called = ast.unparse(value.func)
@@ -59,7 +59,7 @@ def _prepares(value: ast.expr) -> bool:
 
 
 def _is_guard(node: ast.AST) -> bool:
-    """Whether it is ``if __name__ == "__main__"``, either way round."""
+    """Return whether ``node`` is ``if __name__ == "__main__"``, with the operands in either order."""
     match node:
         case ast.If(test=ast.Compare(left=left, ops=[ast.Eq()], comparators=[right])):
             return {ast.unparse(left), ast.unparse(right)} == {"__name__", "'__main__'"}

@@ -1,4 +1,4 @@
-"""What a worker of an application does beside its attempts, and how often."""
+"""A worker's periodic maintenance tasks and their intervals."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ RETENTION_TURN_S: Final = 3600.0
 
 
 def background_jobs(app: Application, worker: Worker, disabling: Disabling, *, child: bool) -> list[Job]:
-    """Everything that is done in the background. A solo child leaves to its worker what is not about attempts."""
+    """Return a worker's maintenance tasks. An isolated child only reaps and reports statistics."""
     jobs = [
         Job("reaping", app.worker_settings.reap_s, worker.reap),
         Job("reporting figures", REPORT_S, worker.report, urgent=worker.tally.urgent),
@@ -50,13 +50,13 @@ def background_jobs(app: Application, worker: Worker, disabling: Disabling, *, c
 
 
 def schedules_retention(app: Application) -> bool:
-    """Whether a schedule says when the ledger's own retention runs; else one worker of all does that about hourly."""
+    """Return whether a schedule runs ledger retention. Otherwise, one worker runs it about once an hour."""
     found = [one.payload.get("policy") for one in app.known_schedules.values() if one.handler == SWEEP]
     return OWN_RETENTION in found
 
 
 def check_schedules(app: Application) -> None:
-    """Raises :class:`ConfigError` for a schedule of something that this application cannot run."""
+    """Raise :class:`ConfigError` if a schedule needs a handler or setting that the application lacks."""
     for schedule in app.known_schedules.values():
         if schedule.handler not in app.job_handlers:
             raise ConfigError(
@@ -73,11 +73,11 @@ def check_schedules(app: Application) -> None:
 
 
 def _release(app: Application, stop: threading.Event) -> None:
-    """Take redrives further. What that takes is loaded where there are any."""
+    """Advance active replays. The replay code is imported only if there are any."""
     if app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live"))):
         app.releases.run(stop)
 
 
 def _retain(ledger: Ledger, rules: RetentionRules, stop: threading.Event) -> None:
-    """Take what is past its time, resting as long as it deletes."""
+    """Delete expired ledger rows, sleeping after each batch for as long as the batch took."""
     purge(ledger, rules, between=lambda took: not stop.wait(took))

@@ -1,4 +1,4 @@
-"""What an application gives its workers to run: handlers, schedules and confirm functions."""
+"""Registration of an application's handlers, schedules and confirm functions."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ F = TypeVar("F", bound=Callable[..., Any])
 
 
 def _spread() -> Callable[[], float]:
-    """What spreads retries, differently in each process."""
-    return random_module.Random(secrets.randbits(128)).random  # noqa: S311 - guards nothing
+    """Return an independently seeded random source for retry jitter."""
+    return random_module.Random(secrets.randbits(128)).random  # noqa: S311 - not used for security
 
 
 class HandlerRegistry(Producer):
-    """A producer that also knows how its work is done. Arguments are those of :class:`~redrive.app.Redrive`."""
+    """A producer that also registers handlers. See :class:`~redrive.app.Redrive` for the arguments."""
 
     def __init__(
         self,
@@ -97,14 +97,31 @@ class HandlerRegistry(Producer):
         decoders: dict[int, Decoder] | None = None,
         envelope_version: int = CURRENT,
     ) -> Callable[[F], F]:
-        """Make an async or sync function ``(context, payload)`` the handler of deliveries named ``name``.
+        """Register a sync or async function ``(context, payload)`` as a job handler.
 
-        Returning means delivered; raising ``Retry``, ``Permanent``, ``NoOp`` or ``Unknown`` says otherwise; any other
-        exception is looked up in ``outcomes`` and is retryable if it is not there. ``confirm`` answers True, False or,
-        where nobody can tell, None. ``timeout`` bounds one attempt;
-        what runs past it may have taken effect, so its outcome is ``unknown``, and ``unknown`` (``retry``,
-        ``hold`` or ``confirm``) says what follows. ``decoders`` reads each envelope version this application knows,
-        ``envelope_version`` is the one it writes. The function itself is returned unchanged.
+        The job succeeds if the function returns. Raise ``Retry``, ``Permanent``, ``NoOp`` or ``Unknown`` to choose
+        another outcome. Other exceptions are retried unless ``outcomes`` maps them.
+
+        Args:
+            name: The handler name to pass to ``enqueue``. ``webhook`` is reserved.
+            policy: The retry policy for new jobs. By default, up to 24 attempts with exponential backoff.
+            timeout: Time limit per attempt: seconds, a timedelta or a string such as ``"30s"``. No limit by default. An
+                attempt that times out may have taken effect, so its outcome is unknown.
+            unknown: The action after an unknown outcome: ``retry``, ``hold`` (dead-letter the job) or ``confirm`` (call
+                ``confirm`` before retrying). Defaults to the policy's ``on_unknown``.
+            confirm: A function ``(context, payload)`` that returns True if an earlier attempt took effect, False if it
+                did not, or None if it cannot tell.
+            outcomes: A mapping from exception types to ``Retry``, ``Permanent``, ``NoOp`` or ``Unknown`` instances. The
+                most specific type wins.
+            decoders: Payload decoders, keyed by the envelope version that each one reads.
+            envelope_version: The payload format version for new jobs. Defaults to 1.
+
+        Returns:
+            A decorator that registers the function and returns it unchanged.
+
+        Raises:
+            ConfigError: The name is already registered, or the function or an option is unusable.
+            InvalidInput: The name or timeout is malformed.
         """
         check_slug(name, "name")
         if name == WEBHOOK or name in self._handlers:
@@ -163,13 +180,27 @@ class HandlerRegistry(Producer):
         tenant: str = "default",
         **options: Unpack[HandlerOptions],
     ) -> Callable[[F], F]:
-        """Make a function ``(context, payload)`` a handler that workers run once for each due time.
+        """Register a function ``(context, payload)`` as a handler that runs on a schedule.
 
-        It is due by ``cron``, read in ``timezone``, or ``every`` so long. ``payload["due"]`` is the due time, as
-        ``2026-08-21T02:00Z``; ``payload`` adds to it. ``catch_up`` (``latest``, ``all``, ``skip``) says what becomes of
-        due times that were missed within the ``window``; ``overlap`` (``buffer_one``, ``skip``, ``allow``) of one that
-        comes while the run before goes on. ``jitter`` spreads runs over so long. ``options`` are those of
-        :meth:`handler`. docs/schedules.md has the whole of it.
+        Workers enqueue one job per due time. ``payload["due"]`` holds that time, such as ``2026-08-21T02:00Z``.
+        Durations are seconds, a timedelta or a string such as ``"15m"``.
+
+        Args:
+            name: The name of both the schedule and its handler.
+            cron: A cron expression. Pass either this or ``every``.
+            every: A fixed interval between runs.
+            timezone: The IANA time zone for ``cron``. Defaults to UTC.
+            jitter: The maximum delay added to a run, to spread load. Defaults to 0.
+            catch_up: Which missed runs to make up: ``latest`` (the default), ``all`` or ``skip`` (none).
+            window: The maximum age of a missed run that is made up. Defaults to one day.
+            overlap: The action if the previous run has not finished: ``buffer_one`` (wait for it, the default),
+                ``skip``, or ``allow`` (run concurrently).
+            payload: Extra fields for each run's payload.
+            tenant: The tenant that owns the runs. Defaults to ``default``.
+            **options: Options for :meth:`handler`.
+
+        Returns:
+            A decorator that registers the function and returns it unchanged.
         """
         from redrive.scheduling.definition import build
 
@@ -195,7 +226,17 @@ class HandlerRegistry(Producer):
         return scheduled
 
     def confirm(self, name: str) -> Callable[[Confirm], Confirm]:
-        """Make an async function the confirm function ``name`` that webhook destinations can refer to."""
+        """Register an async function that checks whether a webhook with an unknown outcome was received.
+
+        Args:
+            name: The name by which webhook destinations refer to the function.
+
+        Returns:
+            A decorator that registers the function and returns it unchanged.
+
+        Raises:
+            ConfigError: The name is already registered, or the function is not async.
+        """
         check_slug(name, "name")
         if name in self._confirms:
             raise ConfigError(f"there is already a confirm function {name!r}", param="name")
@@ -210,18 +251,18 @@ class HandlerRegistry(Producer):
 
     @property
     def worker_settings(self) -> WorkerSettings:
-        """How its workers behave."""
+        """The settings for this application's workers."""
         is_threaded = any(not job.is_async for job in self._handlers.values())
         return self._worker.for_threads() if is_threaded else self._worker
 
     @worker_settings.setter
     def worker_settings(self, settings: WorkerSettings) -> None:
-        """A worker that runs keeps those that it began with."""
+        """Replace the settings. Workers that are already running are not affected."""
         self._worker = settings
 
     @property
     def handlers(self) -> tuple[str, ...]:
-        """The names this application can execute, ``webhook`` among them."""
+        """The names of all registered handlers, including the built-in ``webhook``."""
         return (*sorted(self._handlers), WEBHOOK)
 
     @property
@@ -231,7 +272,7 @@ class HandlerRegistry(Producer):
 
     @property
     def known_schedules(self) -> Mapping[str, Schedule]:
-        """What this application's workers run by itself, by name."""
+        """All schedules, from decorators and configuration, by name."""
         return MappingProxyType({**self._schedules, **self.configured_schedules})
 
     @property
@@ -241,7 +282,7 @@ class HandlerRegistry(Producer):
 
     @property
     def random(self) -> Callable[[], float]:
-        """What spreads retries: a float in [0, 1)."""
+        """The random source for retry jitter, which returns a float in [0, 1)."""
         return self._random
 
     def _threads(self) -> Threads:

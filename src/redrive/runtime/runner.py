@@ -1,4 +1,4 @@
-"""Putting a worker together and keeping it running: the event loop, the signals, the shutdown."""
+"""Worker startup, event loop, signal handling and shutdown."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from redrive.process.threads import LoopThreads, to_daemon_thread
 from redrive.producer.job_spec import scheduled
 from redrive.queues.database import DatabaseMechanism
 from redrive.runtime import isolation as alone
-from redrive.runtime.backlog import Rest as Rest  # where 0.3.0 had it
+from redrive.runtime.backlog import Rest as Rest  # re-exported for compatibility with 0.3.0
 from redrive.runtime.backlog import kept_back, rest
 from redrive.runtime.gc_tuning import collected_less_often
 from redrive.runtime.periodic import background_jobs, check_schedules, schedules_retention
@@ -53,11 +53,11 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 _log = logging.getLogger("redrive.worker")
 SCHEDULE_S: Final = 1.0
-"""How often due times are looked for."""
+"""Seconds between checks for due schedules."""
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """uvloop where it runs, the standard loop elsewhere."""
+    """Return uvloop's loop factory if it is installed, or None for the standard loop."""
     try:
         import uvloop
     except ImportError:
@@ -66,7 +66,7 @@ def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
 
 
 def run_loop(main: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine on the best event loop there is."""
+    """Run a coroutine in a new event loop, using uvloop if available."""
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         return runner.run(main)
 
@@ -82,13 +82,13 @@ def run(
     owned: bool = False,
     supervised: bool = False,
 ) -> Rest | None:
-    """Work as :func:`work` until a signal, too. The first SIGTERM or SIGINT drains; the second stops at once.
+    """Run :func:`work` with signal handling. The first SIGTERM or SIGINT drains, and the second exits immediately.
 
-    A service manager signals every process, and parents pass their own signal on. So where this process is
-    ``supervised``, was forked or started by ``multiprocessing``, a second SIGTERM says nothing new.
+    A child process can receive the same SIGTERM from both its parent and the service manager. Repeated SIGTERMs are
+    therefore ignored if the process is ``supervised``, forked or started by ``multiprocessing``.
 
-    An ``owned`` process is a worker and nothing else. Told to stop, it ends soon after its drain, whatever threads
-    handlers have left behind.
+    Set ``owned`` if the process runs only this worker. After a signal it then exits soon after draining, even if
+    handlers have left threads running.
     """
     passed_on = supervised or forked() or parent_process() is not None
     drain_s = app.worker_settings.drain_s
@@ -105,7 +105,7 @@ def run(
             nonlocal drained_at
             seen.append(number)
             if (seen.count(signal.SIGINT) if passed_on else len(seen)) > 1:
-                # Leases that are held expire and are reaped: charged, recorded, never lost.
+                # No work is lost: the leases expire, and the reaper records each as an attempt.
                 _log.warning("second signal: stopping at once")
                 sys.stderr.flush()
                 os._exit(130)
@@ -128,22 +128,24 @@ def run(
                 solo_command=solo_command,
             )
         finally:
-            # What could be recorded is. Threads that handlers have left behind get what is left of the drain.
+            # Outcomes have been recorded where possible. Leftover handler threads get the remaining drain time.
             threads.patience_s = max(0.0, min(drain_s, drained_at - time.monotonic()))
             if owned and stop.is_set():
                 end_within(threads.patience_s + LEAVE_S)
 
     if solo is None:
         alone.check_no_child()
-    # This process is the worker's own (docs/decisions/0012).
+    # The worker owns this process, so it may change interpreter settings (docs/decisions/0012).
     sys.setswitchinterval(0.0005)
     with collected_less_often(), original_signals():
         return run_loop(main())
 
 
 def _enable_logs() -> None:
-    """Undo what ``logging.config.dictConfig`` does, unless told otherwise, to every logger that was there before it: an
-    application that sets up its logs after importing redrive would not hear why its handlers fail.
+    """Re-enable redrive's loggers.
+
+    By default, ``logging.config.dictConfig`` disables existing loggers, which would hide handler errors from an
+    application that configures logging after importing redrive.
     """
     for name, log in logging.root.manager.loggerDict.items():
         if name.partition(".")[0] == "redrive" and isinstance(log, logging.Logger):
@@ -169,14 +171,17 @@ async def work(
     solo: int | None = None,
     solo_command: Sequence[str] | None = None,
 ) -> Rest | None:
-    """One worker in this event loop, with every handler of the application and the webhook handler.
+    """Run a worker for the application's jobs and webhooks in the current event loop.
 
-    With ``solo``, the file descriptor that joins it to the worker whose child it is, it has one slot, attempts only
-    what must be attempted alone, and ends after ``linger`` without (10 s if not a burst). ``solo_command`` is how such
-    a child of this worker is started, but for that descriptor; None: it is found out.
+    In an isolated child, ``solo`` is the file descriptor that connects it to the parent. The child has one slot, claims
+    only deliveries that need isolation, and exits after being idle for ``linger`` (10 s outside a burst run).
+    ``solo_command`` overrides the command that starts children. The descriptor is appended to it.
 
-    A :class:`Rest` when a ``burst`` ended by itself, else None. Raises :class:`~redrive.errors.LedgerVersion`, after a
-    drain, once the ledger has a breaking step of a newer release.
+    Returns:
+        A :class:`Rest` if a burst run finished without being stopped, otherwise None.
+
+    Raises:
+        LedgerVersion: A newer release applied a breaking migration. The worker drains first.
     """
     _enable_logs()
     if schedules_retention(app):
@@ -241,7 +246,7 @@ async def work(
             bound_s = linger_s if burst or solo is not None else None
             await worker.run(maintenance, until_idle=until_idle, linger_s=bound_s)
             if worker.burst.spent and children is not None:
-                # What they attempt is this burst's, and takes the time that it takes.
+                # The children's attempts are part of the burst run, so wait for them without a timeout.
                 joined = asyncio.ensure_future(to_daemon_thread(children.join))
                 await asyncio.wait({joined, *beside}, return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -260,7 +265,7 @@ async def work(
 
 
 def _linger_s(linger: float | timedelta | str, *, until_idle: bool, burst: bool) -> float:
-    """How long a burst stays without work. Raises :class:`InvalidInput` for what goes with no such run."""
+    """Return ``linger`` in seconds. Raise :class:`InvalidInput` for an invalid combination of options."""
     if until_idle and burst:
         raise InvalidInput("until_idle waits for what is due later, and burst does not: give one", param="burst")
     linger_s = duration_us(linger, "linger") / 1e6
@@ -270,15 +275,15 @@ def _linger_s(linger: float | timedelta | str, *, until_idle: bool, burst: bool)
 
 
 async def _prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
-    """Finish what a crash left of enabling and disabling destinations, and write the configured limits."""
-    with contextlib.suppress(LedgerBusy):  # it is tried again beside the work
+    """Finish interrupted enabling or disabling of destinations, and apply the configured limits."""
+    with contextlib.suppress(LedgerBusy):  # a maintenance task retries this
         await unless(stopping, to_daemon_thread(app.destinations.reconcile))
     if app.configured_limits is not None:
         await unless(stopping, to_daemon_thread(app.limits.apply))
 
 
 def _webhook_handler(app: Application, catalog: Catalog, sender: Sender, disabling: Disabling) -> WebhookHandler:
-    """The handler that sends webhooks, and disables or enables a destination by what it answers."""
+    """Create the webhook handler, with callbacks that disable or enable destinations based on their responses."""
     rules = app.worker_settings.breaker
 
     async def gone(destination_id: str) -> None:
@@ -289,13 +294,13 @@ def _webhook_handler(app: Application, catalog: Catalog, sender: Sender, disabli
         await to_daemon_thread(disabling.tried, destination_id, seq, delivered=delivered)
         catalog.forget()
 
-    # A file's ledger time is this host's clock, or what that once said.
+    # SQLite ledger time can stay ahead after the host clock is corrected, so use the host clock.
     clock = app.ledger.estimate if is_postgres(app.url) else wall_us
     return WebhookHandler(catalog, sender, app.confirms, gone, tried, clock)
 
 
 def _scheduler(app: Application, number: Callable[[], int]) -> Scheduler:
-    """What enqueues the application's scheduled jobs. ``number`` is the worker's on the ledger."""
+    """Create the scheduler. ``number()`` returns the worker's ID in the ledger."""
     check_schedules(app)
     enqueue = partial(scheduled, app.job_handlers, app.max_payload_bytes)
     return Scheduler(app.ledger, app.known_schedules.values(), enqueue, number)
@@ -326,6 +331,6 @@ class _ReportingMechanism:
 
 
 def _say(solo: int, word: bytes) -> None:
-    """To the worker whose child this is; it may be gone."""
+    """Send a status byte to the parent worker, ignoring errors if it has exited."""
     with contextlib.suppress(OSError):
         os.write(solo, word)

@@ -1,7 +1,7 @@
-"""Several worker processes under one supervisor: started, watched, stopped together, never left behind.
+"""A supervisor that starts, restarts and stops several worker processes.
 
-The supervisor does no work of its own, so that nothing a handler does can take it down. Each child is a whole
-worker with its own slots and leases; the ledger keeps them apart.
+The supervisor runs no handlers, so a handler cannot crash it. Each child is an independent worker with its own slots
+and leases, and exits if the supervisor dies.
 """
 
 from __future__ import annotations
@@ -22,16 +22,18 @@ from typing import Final
 FIRST_PAUSE_S: Final = 0.5
 LAST_PAUSE_S: Final = 30.0
 STARTS: Final = 6
-"""Starts that fail in a row, over half a minute, before a supervisor without any child ends: a deploy may have removed
-the program for good, and the service manager knows where the new one is."""
+"""Consecutive spawn failures after which a supervisor with no running children exits.
+
+A deploy may have removed the executable, in which case the service manager must start the new one.
+"""
 STEADY_S: Final = 60.0
-"""A child that lived this long had nothing wrong with its start: the next pause begins from the first again."""
+"""Seconds of uptime after which a child's restart backoff resets."""
 LINGER_S: Final = 10.0
-"""How much longer than its drain a child may take to end before it is killed."""
+"""Seconds after the drain timeout before a child is killed."""
 LEAVE_S: Final = 3.0
-"""How long a process may take to end when its worker has."""
+"""Seconds that a process may take to exit after its worker stops."""
 REFUSED: Final = frozenset({2, 4})
-"""Statuses that say a child will never start like this: its settings, or the ledger's environment, are wrong."""
+"""Exit codes that a restart cannot fix: invalid settings or an environment mismatch."""
 INTERRUPTED: Final = 130
 _log = logging.getLogger("redrive.worker")
 
@@ -42,20 +44,20 @@ class _Child:
     process: subprocess.Popen[bytes] | None = None
     started: float = 0.0
     restart_at: float | None = 0.0
-    """When to start it (again); None: it has ended for good."""
+    """When to start or restart the child, or None if no start is scheduled."""
     failures: int = 0
     refused_starts: int = 0
-    """How often in a row it could not be started."""
+    """Number of consecutive spawn failures."""
     status: int = 0
 
 
 class Supervisor:
-    """Keeps ``count`` processes of ``command`` running until a signal, or until every one of them is done.
+    """A parent process that keeps ``count`` workers running until a signal arrives or all have finished.
 
-    ``command(fd)`` is the argument list of one child; ``fd`` is a pipe that ends when this process does, which the
-    child watches with :func:`stop_with_parent`. A child that dies on its own, or cannot be started, is started again
-    after a pause that doubles up to :data:`LAST_PAUSE_S`, unless none runs and none can be started. With ``until_idle``
-    a child that ended with status 0 is done. ``report`` receives sentences for people.
+    ``command(fd)`` returns a child's command line. ``fd`` is a pipe that closes when the supervisor exits, which the
+    child passes to :func:`stop_with_parent`. Children are restarted with exponential backoff up to
+    :data:`LAST_PAUSE_S`, unless none is running and none can be spawned. With ``until_idle``, a child that exits with
+    status 0 is not restarted. ``report`` receives status messages.
     """
 
     def __init__(
@@ -83,11 +85,10 @@ class Supervisor:
         self._refused = False
 
     def run(self) -> int:
-        """Returns the worst child's status: 0 when all ended well, 128 + n for one ended by signal n, 1 at least where
-        none can be started any more.
+        """Supervise the children and return their highest exit status. Call this in the main thread.
 
-        The first SIGTERM or SIGINT goes to every child, which drains; the second kills them and returns 130.
-        Call it in the main thread.
+        A child killed by signal n counts as 128 + n, and one that cannot be spawned as at least 1. The first SIGTERM
+        or SIGINT drains all children. The second kills them and returns 130.
         """
         watched, held = os.pipe()
         try:
@@ -101,7 +102,7 @@ class Supervisor:
                     selector.select(self._patience())
                     self._reap()
         finally:
-            # Whatever happens here, the children's pipe ends and they stop.
+            # Closing the pipe stops the children even if the supervisor raised.
             os.close(held)
             os.close(watched)
         if self._signals > 1:
@@ -110,7 +111,7 @@ class Supervisor:
 
     @contextlib.contextmanager
     def _waking(self) -> Iterator[selectors.BaseSelector]:
-        """Signals become readable bytes, so that none is lost between looking and sleeping."""
+        """Route signals to a pipe, so that none is missed between a check and the next sleep."""
         reader, writer = os.pipe()
         for fd in (reader, writer):
             os.set_blocking(fd, False)
@@ -136,8 +137,8 @@ class Supervisor:
         self._first_signal = self._first_signal or signal.Signals(number).name
 
     def _act(self) -> None:
-        """Pass on what was asked for since the last look."""
-        # Read once: a signal that comes while this one is passed on is for the next look.
+        """Forward new signals to the children and enforce the drain deadline."""
+        # Read the counter once, so a signal that arrives now is handled by the next call.
         signals = self._signals
         if self._forwarded >= signals and not self._overdue():
             return
@@ -160,7 +161,7 @@ class Supervisor:
         for child in self._children:
             child.restart_at = None
             if child.process is not None:
-                # SIGTERM for a SIGINT too: a child that is still importing would die of KeyboardInterrupt, noisily.
+                # Forward SIGINT as SIGTERM, or a child that is still importing would print a traceback.
                 child.process.terminate()
 
     def _kill(self) -> None:
@@ -172,7 +173,7 @@ class Supervisor:
 
     @property
     def was_stopped(self) -> bool:
-        """Whether a signal asked for the end."""
+        """Whether a stop signal was received."""
         return self._signals > 0
 
     @property
@@ -187,20 +188,20 @@ class Supervisor:
             child.restart_at = None
             child.started = now
             try:
-                # A session of its own: a terminal's Ctrl-C reaches the supervisor alone, and is passed on once.
+                # Use a new session, so that Ctrl-C reaches only the supervisor and is forwarded once.
                 child.process = subprocess.Popen(  # noqa: S603 - the command is our own
                     list(self._command(watched)),
                     pass_fds=(watched,),
                     start_new_session=True,
                 )
-            except OSError as exc:  # the host has no process to spare, or a deploy is replacing the program
+            except OSError as exc:  # out of processes, or a deploy is replacing the executable
                 child.refused_starts += 1
                 self._start_later(child, f"could not be started ({exc})")
             else:
                 child.refused_starts = 0
 
     def _give_up(self) -> None:
-        """End where no child runs, and none of those that are to be started can be."""
+        """Cancel restarts if no child is running and all have repeatedly failed to spawn."""
         waiting = [child for child in self._children if child.restart_at is not None]
         if not waiting or any(child.process for child in self._children):
             return
@@ -225,7 +226,7 @@ class Supervisor:
             child.status = 128 - code if code < 0 else code
             if self._stopping:
                 if code == -signal.SIGTERM:
-                    child.status = 0  # it had not begun to work
+                    child.status = 0  # terminated before it started working
                 continue
             how = _how(code)
             if child.status in REFUSED:
@@ -246,7 +247,7 @@ class Supervisor:
 
 
 class _Drained(selectors.DefaultSelector):
-    """Waits on one pipe and empties it."""
+    """A selector that waits on one pipe and discards its contents."""
 
     def __init__(self, reader: int) -> None:
         super().__init__()
@@ -270,7 +271,7 @@ def _how(code: int) -> str:
 
 
 def end_within(seconds: float) -> None:
-    """End this process by then. By itself it ends when the last thread has returned, those of a library's pool too."""
+    """Force the process to exit after ``seconds``, because Python would wait for all non-daemon threads."""
 
     def end() -> None:
         time.sleep(seconds)
@@ -284,10 +285,10 @@ def end_within(seconds: float) -> None:
 
 
 def stop_with_parent(fd: int, drain_s: Callable[[], float]) -> threading.Thread:
-    """In a child: drain when the supervisor is gone, however it went, and end if the drain does not.
+    """Drain this child when its supervisor dies, and force an exit if draining takes too long.
 
-    ``fd`` is the reading end of a pipe whose writing end only the supervisor holds: the kernel closes it with that
-    process, even on SIGKILL. ``drain_s`` is asked when that happens.
+    ``fd`` is the read end of a pipe whose write end only the supervisor holds, so it closes even on SIGKILL.
+    ``drain_s()`` is called at that point to get the drain timeout.
     """
     os.set_inheritable(fd, False)
 

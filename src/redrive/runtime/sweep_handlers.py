@@ -1,4 +1,4 @@
-"""What makes an application clean up: two handlers, one that begins sweeps and one that does their partitions."""
+"""The two cleanup handlers: one starts sweeps, and the other processes their partitions."""
 
 from __future__ import annotations
 
@@ -28,20 +28,21 @@ if TYPE_CHECKING:
     from redrive.runtime.application import Application
 
 PATIENT: Final = Policy(max_age="365d")
-"""A large sweep at a low rate, or one that is paused, may take months. What fails is given up after a day or so, since
-its attempts are used up by then.
+"""Retry policy for sweeps, which can take months if they are large, rate limited or paused.
+
+A failing partition still exhausts its attempts in about a day.
 """
 _log = logging.getLogger("redrive.cleanup")
 
 
 class RetentionNotSet(Retry):
-    """The worker's application has the ledger's own retention not set: another one that shares the ledger may."""
+    """Ledger retention is not configured in this application. Another that shares the ledger may have it."""
 
     __module__ = "redrive.cleaning"  # stored on attempts as the error class
 
 
 class Cleaning:
-    """An application's retention policies, and what is done by them."""
+    """An application's cleanup policies and their sweeps."""
 
     def __init__(self, app: Application) -> None:
         self._app = app
@@ -53,7 +54,7 @@ class Cleaning:
         )
 
     def add(self, policies: Mapping[str, Any]) -> None:
-        """Clean up by these policies too; one takes the place of another of its name."""
+        """Register cleanup policies, replacing any with the same name."""
         parsed = parse_policies(policies)
         if parsed and not self._policies:
             self.serve_schedules()
@@ -62,13 +63,13 @@ class Cleaning:
         self._policies.update(with_shared_sources(self._policies))
 
     def serve_schedules(self) -> None:
-        """Have the handler that schedules name."""
+        """Register the ``sweep`` handler that schedules use."""
         if not self._serves:
             self._app.handler(SWEEP, policy=PATIENT)(self._begin)
             self._serves = True
 
     def target(self, policy: str) -> Target:
-        """The database that a policy is about."""
+        """Return the database that a policy deletes from."""
         return self._targets.of(self.sweeps.policy(policy))
 
     def close(self) -> None:
@@ -76,16 +77,16 @@ class Cleaning:
         self._targets.close()
 
     def _standing(self, delivery: str) -> str:
-        """Where a partition's delivery stands, in one word."""
+        """Return a partition's state, based on its delivery."""
         try:
             disposition = self._app.operations.show(delivery).disposition
-        except NotFound:  # listed, and not on the ledger yet; or purged
+        except NotFound:  # not enqueued yet, or already purged
             return "waiting"
-        # What has ended was not done yet when its partition was read.
+        # A delivery that has just finished was still running when its partition was read.
         return "running" if disposition in ("leased", "delivered", "no_op") else disposition
 
     def _period(self, policy: str) -> int | None:
-        """How long it is from one scheduled sweep to the next, in microseconds."""
+        """Return the interval between a policy's scheduled sweeps in microseconds, or None if it has no schedule."""
         now = self._app.ledger.estimate()
         found = [
             following - coming
@@ -96,7 +97,7 @@ class Cleaning:
         return min(found, default=None)
 
     def _begin(self, context: Context, job: Mapping[str, Any]) -> None:
-        """Admit the sweep of a schedule's due time: the handler ``sweep``."""
+        """Start the sweep for a schedule's due time. This is the ``sweep`` handler."""
         if not isinstance(job, Mapping) or "policy" not in job:
             raise InvalidInput("a sweep's payload names its policy", param="payload", hint='{"policy": "notes"}')
         if job["policy"] == OWN_RETENTION:
@@ -111,7 +112,7 @@ class Cleaning:
             _log.warning("%s takes longer than its schedule leaves it: redrive sweep forecast %s", view.id, view.policy)
 
     def _retain(self, context: Context) -> None:
-        """Take what is past its time on the ledger, resting as long as it deletes."""
+        """Delete expired ledger rows, sleeping after each batch for as long as the batch took."""
 
         def rest(took_s: float) -> bool:
             time.sleep(took_s)
@@ -120,11 +121,11 @@ class Cleaning:
         rules = self._app.retention
         if rules is None or rules.shortest is None:
             raise not_here(self._app.ledger, context, RetentionNotSet(), "the ledger's retention is not set here")
-        take_turn(self._app.ledger, "retention", 0)  # which tells when it last ran
+        take_turn(self._app.ledger, "retention", 0)  # records the time of this run
         purge(self._app.ledger, rules, between=rest)
 
     def _queue(self, partitions: Sequence[Partition]) -> None:
-        """Enqueue a sweep's partitions. They differ in key and tenant alone: the rest is prepared once for all."""
+        """Enqueue a sweep's partitions. They differ only in key and tenant, so the job is prepared once."""
         app, one = self._app, partitions[0]
         payload = {"policy": one.policy, "sweep": one.sweep}
         spec = JobSpec(HANDLER, payload, one.key, one.label, destination=one.policy)

@@ -1,1 +1,1 @@
-"""The worker: claims what it can start at once, runs it, closes in batches, keeps its leases, reaps, drains."""
+"""The worker, which claims deliveries, runs handlers, extends leases and records outcomes."""

@@ -1,4 +1,4 @@
-"""Destinations that answered 429, or 503 with Retry-After, remembered until the ledger blocks them."""
+"""Local blocks on destinations that returned 429, or 503 with Retry-After, until the ledger's block takes effect."""
 
 from __future__ import annotations
 
@@ -11,28 +11,25 @@ from redrive.domain.outcome import Outcome
 from redrive.worker.heartbeat import lease_clock
 
 MOST_S: Final = 5.0
-"""The ledger blocks the destination long before; and only the ledger knows how long a policy lets a target ask for."""
+"""Maximum seconds of a local block. The ledger applies the full Retry-After, capped by the policy, well before then."""
 Account = Callable[[Lease], str]
-"""What a lease's recipient counts it under: leases that share it are to wait together."""
+"""A function that maps a lease to its account at the receiver. Leases with the same account are blocked together."""
 
 
 def by_destination(lease: Lease) -> str:
-    """Each destination by itself."""
+    """Treat each destination as a separate account."""
     return lease.destination
 
 
 class Blocks:
-    """Until when each destination is left alone, by this worker's clock.
-
-    ``account`` puts destinations together that wait together; by itself, each waits alone.
-    """
+    """This worker's blocked destinations and their expiry times. ``account`` groups those that share a rate limit."""
 
     def __init__(self, account: Account | None = None) -> None:
         self._account = account or by_destination
         self._until: dict[str, float] = {}
 
     def learn(self, lease: Lease, outcome: Outcome) -> bool:
-        """Whether the outcome asks for everybody to wait there."""
+        """Block the lease's destination if the outcome requires it, and return whether it does."""
         if not lease.destination or not blocks(outcome):
             return False
         wait_s = min((outcome.retry_after_us or 0) / 1e6, MOST_S)
@@ -41,9 +38,9 @@ class Blocks:
         return True
 
     def stands(self, lease: Lease) -> bool:
-        """Whether it must not start now."""
+        """Return whether the lease's destination is currently blocked."""
         if not self._until:
-            return False  # as nearly always
+            return False  # the common case
         account = self._account(lease)
         until = self._until.get(account)
         if until is None:
@@ -54,7 +51,7 @@ class Blocks:
         return True
 
     def together(self, one: Lease, other: Lease) -> bool:
-        """Whether what one was told holds for the other too."""
+        """Return whether two leases share a destination or account."""
         if one.destination == other.destination:
             return True
         account = self._account(one)

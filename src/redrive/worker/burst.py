@@ -1,4 +1,4 @@
-"""When a worker that only stays while there is something to do has come to its end."""
+"""The exit condition of a burst run, in which a worker stops once no work is due."""
 
 from __future__ import annotations
 
@@ -9,15 +9,15 @@ from typing import Final
 from redrive.domain.ports import Claimed, WorkLedger
 
 _SOON_US: Final = 1_000_000
-"""A gate that opens so soon is waited for, even by a worker that is about to end."""
+"""A burst run waits for blocked work that becomes available within this many microseconds."""
 SOON_S: Final = 0.025
-"""Seconds between looks of a worker that is about to end."""
+"""Polling interval in seconds when the worker is about to exit."""
 _REAP_S: Final = 0.5
-"""Seconds between its looks while only a lost worker's lease keeps it: its own reaper wakes it when that is ended."""
+"""Polling interval in seconds while waiting only for the reaper, which wakes the worker when it finishes."""
 
 
 class Burst:
-    """How long a worker has had nothing to do. ``linger_s`` is how long it stays without; None: for ever."""
+    """A worker's idle timer. The worker exits after ``linger_s`` idle seconds, or never if that is None."""
 
     def __init__(self, ledger: WorkLedger, routes: Sequence[tuple[str, int]], linger_s: float | None) -> None:
         self._ledger = ledger
@@ -26,36 +26,34 @@ class Burst:
         self._busy_at = time.monotonic()
         self._awaits_reaper = False
         self.spent = False
-        """It came to its end by itself."""
+        """Whether the run ended because no work was left."""
         self.next_due_at: int | None = None
-        """When the next delivery of its routes was due then, in ledger microseconds; None: none waited."""
+        """The next due time when the run ended, in ledger microseconds, or None if no delivery was waiting."""
 
     @property
     def bounded(self) -> bool:
-        """Whether it ends by itself."""
+        """Whether the worker exits when idle."""
         return self._linger_s is not None
 
     def busy(self) -> None:
-        """There is something to do, or was until now."""
+        """Reset the idle timer."""
         self._busy_at = time.monotonic()
         self._awaits_reaper = False
 
     def go_on(self) -> None:
-        """It had come to its end, and there is something to do after all."""
+        """Resume a finished run because more work was found."""
         self.spent = False
         self.busy()
 
     def patience(self, most_s: float, *, closing: bool) -> float:
-        """Seconds to wait for work at most, while nothing runs; ``closing``: outcomes are not durable yet."""
+        """Return the seconds that an idle worker may wait for work. ``closing`` means that outcomes are pending."""
         if self._linger_s is None:
             return most_s
         left = 0.0 if closing else self._busy_at + self._linger_s - time.monotonic()
         return min(most_s, max(_REAP_S if self._awaits_reaper else SOON_S, left))
 
     async def ends(self, shut: Claimed | None, *, solo: bool) -> bool:
-        """Whether it has come to its end, now that nothing runs. ``shut`` is the last claim, if gates kept all that is
-        due from it.
-        """
+        """Return whether an idle worker should exit. ``shut`` is the last claim if all due work was blocked."""
         if self._linger_s is None or time.monotonic() < self._busy_at + self._linger_s:
             return False
         if solo:
@@ -65,7 +63,7 @@ class Burst:
         if self._awaits_reaper:
             return False
         if shut is not None:
-            # What is due is behind a gate: that is a time to come back, and none to wait for.
+            # All due work is blocked. Report when it is unblocked, and wait only if that is imminent.
             later = await self._ledger.next_due(self.routes, self._ledger.estimate())
             self.next_due_at = min((at for at in (later, shut.look_at) if at is not None), default=None)
             self.spent = self.next_due_at is None or self.next_due_at > self._ledger.estimate() + _SOON_US

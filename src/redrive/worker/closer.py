@@ -1,4 +1,4 @@
-"""Closing in batches: a batch forms while the one before it is being committed."""
+"""Batched recording of attempt outcomes. The next batch accumulates while the previous one commits."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ MAX_BATCH: Final = 1000
 _RETRY_FIRST_S: Final = 0.05
 _RETRY_LAST_S: Final = 5.0
 _HURRY_S: Final = 0.1
-"""The longest pause of a worker that is about to end."""
+"""Maximum retry delay in seconds during shutdown."""
 _MOST_LINES: Final = 20
-"""Attempts of one batch that are told one by one; the rest is counted."""
+"""Maximum number of attempts logged individually per batch."""
 _log = logging.getLogger("redrive.worker")
 _attempts = logging.getLogger("redrive.worker.attempts")
-"""At INFO: attempts that did not simply succeed, once they are durable, and in the end how all of them ended."""
+"""INFO log of retries and unsuccessful attempts once they are recorded, and a summary at shutdown."""
 
 
 class Kept:
@@ -41,11 +41,10 @@ class Kept:
 
 
 class Closer:
-    """Writes outcomes to the ledger, in the order they came, as fast as it takes them.
+    """A task that writes attempt outcomes to the ledger in order.
 
-    While the ledger refuses (busy, full, read-only) the outcomes are kept and tried again with backoff, which
-    ``random`` (a float in [0, 1)) spreads, and :attr:`healthy` is False: the worker claims nothing that it could not
-    close. After :meth:`hurry` the pauses are short.
+    While the ledger is busy, full or read-only, outcomes are retried with backoff and :attr:`healthy` is False, which
+    stops the worker from claiming. ``random`` returns a float in [0, 1) for jitter.
     """
 
     def __init__(
@@ -61,55 +60,55 @@ class Closer:
         self._random = random
         self._pending: list[Closing] = []
         self._put_off: list[Closing] = []
-        """Outcomes of deliveries that somebody else's transaction holds: they keep no other from being stored."""
+        """Outcomes postponed because another transaction has locked their deliveries."""
         self._wait_s = _RETRY_FIRST_S
         self._passed = 0
-        """Outcomes that are durable, refused for good, or put off."""
+        """Number of outcomes recorded, permanently rejected or postponed."""
         self._wake = asyncio.Event()
         self._hurried = asyncio.Event()
         self._settled = asyncio.Event()
         self._settled.set()
         self.healthy = True
         self.hint_always = False
-        """Every attempt that ends may make room: a limit on concurrency is in the way."""
+        """Whether every outcome should trigger a claim, because it may free a concurrency permit."""
         self.closed = 0
-        """Outcomes that are durable, or that the ledger has refused for good."""
+        """Number of outcomes recorded or permanently rejected."""
         self._closed_some = asyncio.Event()
         self._ended: Counter[OutcomeKind] = Counter()
 
     @property
     def backlog(self) -> int:
-        """Outcomes that are not durable yet."""
+        """The number of outcomes not yet recorded."""
         return len(self._pending) + len(self._put_off)
 
     def add(self, closing: Closing) -> None:
-        """Take one outcome."""
+        """Queue an outcome."""
         self._pending.append(closing)
         self._wake.set()
         self._settled.clear()
 
     def hurry(self) -> None:
-        """There is little time left: do not wait for long before another try."""
+        """Shorten retry delays for shutdown."""
         self._hurried.set()
         self._again()
 
     async def settled(self) -> None:
-        """Wait until every outcome taken so far is durable."""
+        """Wait until all queued outcomes are recorded."""
         await self._settled.wait()
 
     def kept(self) -> list[Kept]:
-        """The leases to hold on to: what is known must not lose to a reaper. Safe to call from any thread."""
+        """Return the leases of unrecorded outcomes, which must be extended so they are not reaped. Thread-safe."""
         return [Kept(closing.seq, closing.fence) for closing in [*self._pending, *self._put_off]]
 
     async def caught_up(self) -> None:
-        """Wait until every outcome taken before is durable, or put off; while the ledger refuses, that is long."""
+        """Wait until the outcomes queued so far are recorded or postponed, even through a ledger outage."""
         end = self._passed + len(self._pending)
         while self._passed < end:
             self._closed_some.clear()
             await self._closed_some.wait()
 
     async def run(self) -> None:
-        """Close until cancelled."""
+        """Record outcomes until cancelled."""
         try:
             await self._run()
         finally:
@@ -127,7 +126,7 @@ class Closer:
                 if self.healthy:
                     _log.error("outcomes cannot be stored, claiming stops until they can: %s", exc)
                 self.healthy = False
-                # Spread, so that a fleet does not come back to its ledger in one instant.
+                # Add jitter so that workers do not all retry at once.
                 await self._pause(delay * (0.5 + self._random()))
                 delay = min(delay * 2, _RETRY_LAST_S)
                 continue
@@ -188,7 +187,7 @@ class Closer:
             _attempts.info("and %d more that did not simply succeed", len(told) - _MOST_LINES)
 
     async def _close(self, batch: list[Closing]) -> list[Closing]:
-        """Returns those that are to be tried again later."""
+        """Record a batch and return the outcomes to retry later."""
         hit("execute.after")
         try:
             results = await self._ledger.close_attempts(self._worker, batch)
@@ -196,7 +195,7 @@ class Closer:
         except Exception as exc:
             if _is_everyones(exc):
                 raise
-            # One row that raises must not keep the others from closing.
+            # One bad row must not prevent the others from being recorded.
             _log.error("closing %d outcomes failed; closing them one by one", len(batch), exc_info=exc)
             later = []
             for closing in batch:
@@ -217,5 +216,5 @@ def _summary(ended: Counter[OutcomeKind]) -> str:
 
 
 def _is_everyones(exc: Exception) -> bool:
-    """Whether the ledger refuses everything (busy, full, read-only), rather than one row that contradicts itself."""
+    """Return whether the error affects the whole ledger (busy, full, read-only) rather than one row."""
     return isinstance(exc, LedgerError) and not isinstance(exc, LedgerCorrupt)

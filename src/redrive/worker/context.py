@@ -1,4 +1,4 @@
-"""What a handler is told about the attempt it is, and how it closes one in a transaction of its own."""
+"""The context object passed to job handlers."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[Closed]]
 
 
 HANDLER: Final[ContextVar[str]] = ContextVar("redrive_handler", default="")
-"""The handler whose function runs here, or in a thread that it waits for. What it decides, no person has decided."""
+"""The name of the running handler, also visible in its threads. It distinguishes automated actions from a person's."""
 
 
 class LeaseLost(Conflict):
-    """The lease is no longer this worker's: nothing was recorded, and the effect must not be kept."""
+    """The attempt no longer holds its lease. No outcome was recorded, so roll back the handler's transaction."""
 
     code = "lease_lost"
 
 
 class Context:
-    """What a handler is told about the attempt it is: enough to make its effect idempotent.
+    """Information about the current attempt, passed to a handler as its first argument.
 
-    ``delivery_id`` is the same on every attempt and replay. ``fence`` only ever grows for a delivery: an effect
-    guarded by "only if my fence is the highest seen" cannot be overtaken by a worker that was thought dead.
+    Use :attr:`delivery_id` as an idempotency key. To reject writes from a worker that has lost its lease, store
+    :attr:`fence` with your data and refuse lower values.
     """
 
     __slots__ = ("_close_in", "_close_in_async", "_guard", "_lease", "_outcome")
@@ -44,12 +44,12 @@ class Context:
 
     @property
     def delivery_id(self) -> str:
-        """``dlv_...``: what the work is. Give it to whoever must recognise a repeat."""
+        """The delivery's ID (``dlv_...``). It is stable across retries and replays, so it suits deduplication."""
         return to_text("dlv", self._lease.delivery_id)
 
     @property
     def attempt_id(self) -> str:
-        """``att_...``: unique for each time this handler is called."""
+        """The attempt's ID (``att_...``), unique for each call of the handler."""
         return to_text("att", attempt_id(self._lease.delivery_id, self._lease.fence))
 
     @property
@@ -59,37 +59,37 @@ class Context:
 
     @property
     def tenant(self) -> str:
-        """Who the work belongs to."""
+        """The tenant that owns the job."""
         return self._lease.tenant
 
     @property
     def scope(self) -> str | None:
-        """The finer owner inside the tenant, if one was given."""
+        """The job's scope within its tenant, or None if it has none."""
         return self._lease.scope
 
     @property
     def destination(self) -> str:
-        """What is protected from us; empty if none was given."""
+        """The service that the job calls, used for rate limits and the circuit breaker. Empty if not set."""
         return self._lease.destination
 
     @property
     def generation(self) -> int:
-        """0 is the original; each redrive opens the next."""
+        """The replay number: 0 for the original run, incremented by each replay."""
         return self._lease.generation
 
     @property
     def attempt(self) -> int:
-        """1 to :attr:`max_attempts` within the generation."""
+        """The attempt number, from 1 to :attr:`max_attempts`. A replay restarts at 1."""
         return self._lease.attempt
 
     @property
     def max_attempts(self) -> int:
-        """The generation's attempt budget."""
+        """The maximum number of attempts for the original run or current replay."""
         return self._lease.max_attempts
 
     @property
     def fence(self) -> int:
-        """Grows with every lease of this delivery, over all generations."""
+        """The fencing token, which increases with every lease of this delivery, including replays."""
         return self._lease.fence
 
     @property
@@ -98,20 +98,35 @@ class Context:
         return bool(self._lease.ambiguous)
 
     def holds_lease(self) -> bool:
-        """Whether the lease is certainly still held. Ask before an effect that cannot be taken back."""
+        """Return True if this attempt certainly still holds its lease. Check before an irreversible action."""
         return self._guard.holds()
 
     def close_in(self, connection: Any, *, no_op: bool = False) -> None:
-        """Record success inside the caller's own transaction on the ledger's database.
+        """Record the job's success in your own transaction, so that it commits atomically with your changes.
 
-        Effect and outcome then commit together or not at all. Takes the same connections as
-        ``enqueue(connection=...)``. Raises :class:`LeaseLost` when the lease is not ours any more: let it propagate, so
-        that the effect is rolled back.
+        Args:
+            connection: A connection or session with an open transaction on the ledger's database, of any type that
+                ``enqueue(connection=...)`` accepts.
+            no_op: Record the outcome as ``no_op`` (nothing to do) instead of ``delivered``.
+
+        Raises:
+            LeaseLost: The attempt has lost its lease. Let this propagate so that your transaction rolls back.
+            InvalidInput: The connection is unsupported, has no transaction or is to another database.
         """
         self._closed(self._close_in(connection, self._lease, self._success(no_op)), no_op)
 
     async def close_in_async(self, connection: Any, *, no_op: bool = False) -> None:
-        """As :meth:`close_in`, on a SQLAlchemy ``AsyncConnection`` or ``AsyncSession``."""
+        """Record the job's success in your own async transaction. See :meth:`close_in`.
+
+        Args:
+            connection: A SQLAlchemy ``AsyncConnection`` or ``AsyncSession`` with an open transaction. On PostgreSQL,
+                asyncpg and async psycopg connections also work.
+            no_op: Record the outcome as ``no_op`` (nothing to do) instead of ``delivered``.
+
+        Raises:
+            LeaseLost: The attempt has lost its lease. Let this propagate so that your transaction rolls back.
+            InvalidInput: The connection is unsupported, has no transaction or is to another database.
+        """
         self._closed(await self._close_in_async(connection, self._lease, self._success(no_op)), no_op)
 
     @staticmethod

@@ -1,4 +1,4 @@
-"""Attempts that ended since a worker's last report: for the ledger's counters, and for breakers."""
+"""Counts of attempts since a worker's last report, for metrics and circuit breakers."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ from redrive.domain.worker_report import AgesLeft, DestinationTally, EndTally
 
 _BOUNDS: Final = microseconds(ATTEMPT_S)
 _Alike = tuple[str, str, int, str, str, int, bool]
-"""Handler, destination, version of the policy, and of the outcome: kind, category, flags, whether it names no time."""
+"""Grouping key: handler, destination, policy version, outcome kind, category, flags, and absence of Retry-After."""
 
 
 class _Group(NamedTuple):
-    """Attempts that ended alike."""
+    """Attempts with the same grouping key."""
 
     outcome: Outcome
-    """Of the first of them."""
+    """The first attempt's outcome."""
     times: list[tuple[int, int, int]]
-    """Of each: how long it took, when it had started, and when the delivery's age budget ends."""
+    """Each attempt's duration, start time and delivery deadline, in microseconds."""
 
 
 @dataclass(slots=True)
 class _Health:
-    """What attempts say of a destination's health: the fields of :class:`DestinationTally`, while they are added up."""
+    """A mutable accumulator for the fields of :class:`DestinationTally`."""
 
     succeeded: int = 0
     failed: int = 0
@@ -43,7 +43,7 @@ class _Health:
 
 
 class Counts:
-    """Used in the event loop's thread alone."""
+    """Attempt counters. Use them only in the event loop's thread."""
 
     def __init__(self) -> None:
         self._clear()
@@ -56,12 +56,12 @@ class Counts:
         return bool(self._ended or self._lost)
 
     def ended(self, lease: Lease, outcome: Outcome, duration_us: int) -> None:
-        """Count one attempt that this worker made. This runs for each: all that can wait is left to the report."""
+        """Count one attempt. This is on the hot path, so aggregation is deferred to the report."""
         alike = (
             lease.handler,
             lease.destination,
             lease.policy_version,
-            # The plain values: members of enumerations are hashed and compared in Python.
+            # Use raw values, because hashing enum members runs slower Python code.
             outcome.kind._value_,
             outcome.category._value_,
             outcome.flags._value_,
@@ -77,7 +77,7 @@ class Counts:
         self._lost.update(whose)
 
     def destinations(self) -> list[DestinationTally]:
-        """What the attempts say of the health of each destination, where they say anything."""
+        """Return health statistics for each destination that had relevant outcomes."""
         found: defaultdict[str, _Health] = defaultdict(_Health)
         for (_, destination, *_), (outcome, times) in self._ended.items():
             says = speaks(outcome)
@@ -112,7 +112,7 @@ class Counts:
         ]
 
     def take(self) -> tuple[list[EndTally], list[AgesLeft]]:
-        """What there is to count, and begin anew."""
+        """Return the aggregated counts and reset them."""
         ends, left = [], []
         for (handler, destination, version, kind, category, *_), (outcome, times) in self._ended.items():
             took = sorted(duration for duration, _, _ in times)
@@ -126,6 +126,6 @@ class Counts:
 
 
 def _in_buckets(durations: Sequence[int]) -> list[int]:
-    """How many of them, which are sorted, fall into each bucket of ``ATTEMPT_S``."""
+    """Count sorted durations into the histogram buckets of ``ATTEMPT_S``."""
     upto = [0, *(bisect_right(durations, bound) for bound in _BOUNDS), len(durations)]
     return [above - below for below, above in pairwise(upto)]

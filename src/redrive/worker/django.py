@@ -1,6 +1,6 @@
-"""Django's database connections, which it renews at the ends of its requests; a job is none.
+"""Django connection cleanup around jobs, which Django itself performs only around HTTP requests.
 
-Nothing here imports Django: it is looked for among the modules of this process.
+This module never imports Django. It acts only if the application has already done so.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ _closing: Final[set[asyncio.Task[None]]] = set()
 
 
 def _database() -> Any:
-    """``django.db``, if this process uses it."""
+    """Return ``django.db`` if Django is loaded and configured, otherwise None."""
     conf = sys.modules.get("django.conf")
     return sys.modules.get("django.db") if conf is not None and conf.settings.configured else None
 
 
 @contextmanager
 def fresh_connections() -> Iterator[None]:
-    """Around a sync handler, in its thread: connections that are broken or too old are closed before and after it."""
+    """Close this thread's broken or expired connections before and after a sync handler."""
     _close_old()
     try:
         yield
@@ -39,20 +39,20 @@ def _close_old() -> None:
         return
     try:
         database.close_old_connections()
-    except Exception as exc:  # it must neither keep a handler from running nor hide how it ended
+    except Exception as exc:  # cleanup must not block the handler or mask its outcome
         _log.warning(_STUCK, exc_info=exc)
 
 
 def drop_broken_connections() -> None:
-    """After an async handler that failed: close what is broken, before another handler's next query.
+    """Close broken connections after an async handler fails, before the next handler's query.
 
-    Async handlers share one thread for Django's queries, and so its connections. One that works is left alone, however
-    old it is: another handler may be reading from it.
+    Async handlers share one thread, and its connections, for Django queries. Working connections stay open regardless
+    of age, because another handler may be reading from them.
     """
     if _database() is not None:
         from asgiref.sync import sync_to_async
 
-        # That thread takes one thing after the other, so nobody has to wait for this.
+        # That thread runs calls in order, so there is no need to await this.
         task = asyncio.ensure_future(sync_to_async(_drop_broken)())
         _closing.add(task)
         task.add_done_callback(_closed)

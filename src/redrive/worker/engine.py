@@ -1,4 +1,4 @@
-"""One worker: the loop between the mechanism and the ledger."""
+"""The worker's main loop: claim deliveries, run them and record their outcomes."""
 
 from __future__ import annotations
 
@@ -29,37 +29,36 @@ from redrive.worker.settings import WorkerSettings
 from redrive.worker.slots import Slots
 
 _STUCK_S: Final = 0.25
-"""When no slot has become free for so long, the spare ones are there for other destinations."""
+"""Seconds without a free slot after which spare slots are offered to other destinations."""
 LAST_S: Final = 1.0
-"""How long after a drain outcomes may take to be stored."""
+"""Seconds allowed after the drain timeout for recording outcomes."""
 MOMENT_S: Final = 0.5
 _log = logging.getLogger("redrive.worker")
 
 
 class _Asked(NamedTuple):
-    """A claim on its way."""
+    """A claim in flight."""
 
     claim: asyncio.Task[Claimed]
     wanted: int
-    """How many leases at most."""
+    """The maximum number of leases requested."""
     spare: bool
-    """It is for the spare slots: that it brings few does not mean that little is due."""
+    """Whether the claim is for spare slots. If so, a short result does not mean that the queue is empty."""
 
 
 class Worker:
-    """Claims, runs, closes, extends, reaps and drains, until told to stop.
+    """A worker that claims only as many deliveries as it has slots for, so that each can start immediately.
 
-    ``random`` returns a float in [0, 1) and spreads retries. ``sync_extend`` extends leases from the thread
-    of the heartbeat. ``grants`` is what this application gives new work of its handlers. ``sync_check`` raises
-    :class:`~redrive.errors.LedgerVersion` in that thread once this release must leave the ledger alone. A worker
-    claims only what it has slots for, spare ones included, so that each lease can start at once.
-
-    ``on_solo`` is called when something is due that must be attempted alone, and says whether others see to that (None:
-    they did, in vain); where they do not, this worker lets its other attempts end and makes that one alone. With
-    ``solo`` it does nothing else, and begins none before the outcome of the one before it is durable.
-    ``account`` tells which leases one recipient's 429 is meant for; by itself, those of the destination.
-    ``held_s`` is how long one of the handlers may take, and so hold the event loop: if it does for clearly longer, the
-    leases are let go.
+    Args:
+        random: Returns a float in [0, 1) for retry jitter.
+        sync_extend: Extends leases from the heartbeat thread.
+        grants: The retry policy and envelope version for each handler's new jobs.
+        sync_check: Raises :class:`~redrive.errors.LedgerVersion` in the heartbeat thread if the schema is incompatible.
+        solo: Run only deliveries that need isolation, recording each outcome before starting the next.
+        on_solo: Called when a due delivery needs isolation. See :class:`SoloTurns`.
+        account: Groups the leases that one 429 response applies to. Defaults to grouping by destination.
+        held_s: Seconds that a handler may block the event loop. Two lease durations later, leases are no longer
+            extended.
     """
 
     def __init__(
@@ -92,15 +91,15 @@ class Worker:
         self._solo_turns = SoloTurns(on_solo, settings.lease_s)
         self._held_s = held_s
         self._more = more
-        """Asked before it ends for want of work: whether there is some after all."""
+        """A final check for more work before an idle worker exits."""
         self._shut: Claimed | None = None
-        """The last claim, if gates kept all that is due from it."""
+        """The last claim, if all due work was blocked."""
         self._routes = tuple(
             (handler.name, version) for handler in handlers.values() for version in sorted(handler.envelope_versions)
         )
         asked = settings.spare_slots is not None
         self._spare_routes = tuple(route for route in self._routes if asked or not runs_user_code(route[0]))
-        """What may run where as many handlers run as there are slots: each may need a connection of a pool as large."""
+        """Routes that may exceed ``slots``. By default jobs may not, as each may need a pooled connection."""
         self._slots = Slots(
             settings.slots,
             ledger,
@@ -118,34 +117,34 @@ class Worker:
         self._worker = 0
         self._closer: Closer
         self._heartbeat: Heartbeat
-        """Both are there once it is registered, before anything is claimed."""
+        """Both are created after registration, before the first claim."""
         self._failed: BaseException | None = None
         self._claiming: asyncio.Task[None] | None = None
         self._asked: _Asked | None = None
         self._lanes = Lanes(settings.retry_share)
         self.burst = Burst(ledger, self._routes, None)
         self.retired = False
-        """Everything that it did is on the ledger, and that it has stopped."""
+        """Whether all outcomes and the worker's shutdown have been recorded."""
 
     @property
     def number(self) -> int:
-        """What the ledger knows it by: younger workers have higher ones. 0 before it is registered."""
+        """The worker's ID in the ledger, or 0 before registration. Newer workers have higher IDs."""
         return self._worker
 
     def stop(self) -> None:
-        """Claim nothing more; :meth:`run` drains and returns. Call it in the event loop's thread."""
+        """Stop claiming, so that :meth:`run` drains and returns. Call this in the event loop's thread."""
         self._stopping.set()
         if self._claiming is not None:
-            self._claiming.cancel()  # it may wait for the ledger
+            self._claiming.cancel()  # it may be waiting for the ledger
 
     async def run(self, maintenance: Maintenance, *, until_idle: bool = False, linger_s: float | None = None) -> None:
-        """Work until :meth:`stop`, or, with ``until_idle``, until nothing of these handlers is leased or waiting.
+        """Run until :meth:`stop` or, with ``until_idle``, until these handlers have no leased or waiting deliveries.
 
-        With ``linger_s`` it is a burst: it also ends once it has had nothing to do for that long. What waits for a
-        later time, or is another worker's, does not keep it; what a lost worker left behind does, until it is reaped.
-        Cancelling it drains as :meth:`stop` does, and then raises ``CancelledError``; cancelled again, it gives up
-        the drain, and the leases that are left expire. It returns soon after the drain, whether or not the ledger
-        answers.
+        ``linger_s`` makes this a burst run, which also ends after that many idle seconds. A burst run waits for expired
+        leases to be reaped, but not for future deliveries or other workers.
+
+        Cancellation drains the worker and then raises ``CancelledError``. A second cancellation abandons the drain and
+        lets the remaining leases expire. The call returns soon after the drain even if the ledger is unresponsive.
         """
         settings = self._settings
         worker = await registered(
@@ -168,7 +167,7 @@ class Worker:
 
         self._heartbeat = Heartbeat(
             lambda leases: self._sync_extend(self._worker, leases, self._lease_us),
-            # In this order: an entry is among the closer's before it stops running.
+            # Order matters: a lease is added to the closer before it leaves its slot.
             lambda: [*self._slots.held(), *self._closer.kept()],
             self._settings.lease_s,
             self._sync_check,
@@ -188,7 +187,7 @@ class Worker:
             finally:
                 self.stop()
                 end = loop.time() + self._settings.drain_s
-                # By whoever cancels every task of a loop, and us with it.
+                # If all tasks in the loop were cancelled, restart the closer for the drain.
                 if closing.cancelled() or closing.cancelling():
                     closing = self._record_outcomes()
                 await self._drain(closing, end)
@@ -211,7 +210,7 @@ class Worker:
         return task
 
     def _refused(self, exc: LedgerVersion) -> None:
-        """The ledger has gone on to a schema that this release must keep away from."""
+        """Stop the worker because the ledger was migrated to an incompatible schema."""
         if self._stopping.is_set():
             return
         _log.warning("this worker claims nothing more, drains and ends: %s", exc)
@@ -219,7 +218,7 @@ class Worker:
         self.stop()
 
     async def _claim(self, until_idle: bool) -> None:
-        """Claim, begin what that brings, and wait until there may be more: until told to stop, or the end has come."""
+        """Claim deliveries, start them and wait for more, until stopped or out of work."""
         failures = Failures("claiming", self._random)
         while not self._stopping.is_set():
             asked = self._asked or await self._ask()
@@ -227,7 +226,7 @@ class Worker:
                 continue
             leases: Sequence[Lease] = ()
             try:
-                # Cancelled meanwhile, it must not take the leases with it that the ledger has granted.
+                # Shield the claim, so that cancellation does not lose leases that the ledger has granted.
                 claimed = await asyncio.shield(asked.claim)
                 self._asked = None
                 leases = claimed.leases
@@ -249,9 +248,9 @@ class Worker:
                 failures.worked()
 
     async def _ask(self) -> _Asked | None:
-        """Send a claim for the free slots; where slow destinations hold all of them for long, one for the spare slots.
+        """Send a claim for the free slots, or for spare slots if slow destinations occupy all the others.
 
-        None: it cannot claim yet, and has waited a little.
+        If the worker cannot claim yet, wait briefly and return None.
         """
         if wanted := self._room():
             return self._send_claim(wanted, self._claimable())
@@ -265,7 +264,7 @@ class Worker:
         return self._slots.stuck.claimable(self._routes)
 
     def _ask_ahead(self, beginning: int) -> None:
-        """Send the next claim before so many leases begin, so that the ledger works while the handlers do."""
+        """Send the next claim before starting ``beginning`` leases, so that it overlaps with their execution."""
         if not (self._solo_turns.is_next or self._stopping.is_set()) and (wanted := self._room(beginning)):
             self._send_claim(wanted, self._claimable())
 
@@ -295,7 +294,7 @@ class Worker:
                 self._slots.start(lease)
 
     async def _is_over(self, claimed: Claimed, until_idle: bool) -> bool:
-        """Whether this worker comes to its end by itself, now that a claim has brought nothing."""
+        """Return whether the worker should exit after an empty claim."""
         return (until_idle and await self._is_idle(claimed)) or await self._is_spent(claimed)
 
     def _close(self, closing: Closing) -> None:
@@ -310,11 +309,12 @@ class Worker:
             self._mechanism.hint()
 
     def _room(self, taken: int = 0) -> int:
-        """How many to claim now, with so many that are about to begin: half of the slots at most, never more than are
-        free, and none while outcomes pile up.
+        """Return how many leases to claim, given that ``taken`` are about to start.
+
+        The result is at most the free slots and half of all slots, and is 0 while unrecorded outcomes are backing up.
         """
         if not self._heartbeat.healthy:
-            return 0  # what is held is extended first: a claim may give its places away
+            return 0  # extend leases first, or the claim could revoke their concurrency permits
         if self._slots.stuck.entries and not self._claimable():
             return 0
         closer, slots = self._closer, self._settings.slots
@@ -326,13 +326,13 @@ class Worker:
             if self._solo_turns.goes_on(busy):
                 return int(busy == 0 and free > 0 and not closer.backlog)
         if self._is_solo_child and closer.backlog:
-            return 0  # it must not take with it what the one before it has just done
+            return 0  # a crash in the next attempt must not lose the previous outcome
         if free <= 0 or closer.backlog > 2 * slots or not closer.healthy:
             return 0
         return min(free, max(1, slots // 2))
 
     async def _is_stuck(self) -> bool:
-        """Wait for whatever keeps this worker from claiming; whether that was nothing but slots, and for long."""
+        """Wait briefly for a free slot. Return True if none was freed and nothing else prevents claiming."""
         self._slots.freed.clear()
         taken = self._slots.free <= 0
         try:
@@ -348,7 +348,7 @@ class Worker:
     ) -> Claimed:
         solo = self._is_solo_child or self._solo_turns.is_next
         wants = Wants(1) if solo else self._lanes.wants(wanted)
-        # Extended as soon as they are granted: the event loop may be held for longer than a lease.
+        # Hand leases to the heartbeat as soon as they are granted, because the event loop may be blocked.
         granted = partial(self._slots.grant, lease_clock() + self._settings.lease_s)
         try:
             return await self._mechanism.receive(
@@ -389,32 +389,32 @@ class Worker:
         return self._more is not None and await self._more()
 
     def _patience(self) -> float:
-        """Seconds to wait for work at most; a burst is told when the last thing that it runs has ended."""
+        """Return the maximum seconds to wait for work. A burst run is woken when its last attempt finishes."""
         if self._slots.busy:
             return self._settings.poll_s
         return self.burst.patience(self._settings.poll_s, closing=self._closer.backlog > 0)
 
     async def reap(self) -> None:
-        """End what lost workers left behind; for ``maintenance``."""
+        """Process expired leases and deliveries. This is a maintenance task."""
 
         def reaped(done: Reaped) -> None:
             self.tally.counts.lost(done.lost)
             if done.expired_leases:
-                self.burst.busy()  # what was lost may be due again in a moment: a burst that lingers stays for it
+                self.burst.busy()  # reaped deliveries may be due again soon, so restart the linger time
             if done.expired_leases or done.expired_ages:
                 self._mechanism.hint()
 
         await reap(self._ledger, self._routes, self._closer, self._heartbeat.lost_by, self._random, reaped=reaped)
 
     async def report(self) -> None:
-        """Tell the ledger what this worker did since the last time; for ``maintenance``."""
+        """Write the statistics collected since the last report. This is a maintenance task."""
         self._slots.stuck.scan(self._slots.running.values(), lease_clock())
         done = self._slots.stuck.add_to(self.tally.take())
         if done is not None:
             await self._ledger.report(self._worker, done, self._settings.breaker)
 
     async def _drain(self, closing: asyncio.Task[None], end: float) -> None:
-        """Bounded time for what is in flight; what never started goes back uncharged; the rest will expire."""
+        """Wait for running attempts until ``end``. Requeue unstarted deliveries and let the remaining leases expire."""
         loop = asyncio.get_running_loop()
         last = end + LAST_S
         closer = self._closer
@@ -423,7 +423,7 @@ class Worker:
         asked, self._asked = self._asked, None
         if asked is not None:
             await asyncio.wait({asked.claim}, timeout=last - loop.time())
-            if asked.claim.cancelled():  # by whoever cancels every task of a loop; the ledger has granted all the same
+            if asked.claim.cancelled():  # all tasks were cancelled, but the ledger may still have granted leases
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout_at(last):
                         self._slots.give_back(await self._ledger.leftover(self._worker))
@@ -445,9 +445,9 @@ class Worker:
             _log.error("%d outcomes could not be stored in time: those attempts are made again", closer.backlog)
 
     async def _leave(self, tasks: set[asyncio.Task[None]], end: float, *, recorded: bool) -> None:
-        """End whatever still runs, and say goodbye if all that this worker did is ``recorded``.
+        """Stop the remaining tasks, and mark the worker as stopped if all outcomes are ``recorded``.
 
-        A ledger that has not answered by now is left alone after a moment.
+        Wait only briefly for an unresponsive ledger.
         """
         loop = asyncio.get_running_loop()
         last = max(end + LAST_S, loop.time() + MOMENT_S)

@@ -1,4 +1,4 @@
-"""When a worker attempts something alone in itself, and for how long it may keep its slots empty for that."""
+"""Fallback isolation without child processes: the worker empties its slots and runs one delivery exclusively."""
 
 from __future__ import annotations
 
@@ -9,17 +9,16 @@ from typing import Final
 from redrive.domain.ports import Claimed
 
 PAUSE_S: Final = 10.0
-"""After waiting in vain it works as usual for so long at least."""
+"""Minimum seconds of normal work after an unsuccessful wait."""
 FIRST: Final = 5
-"""And for so many times as long as it has waited; each time in a row for twice as many."""
+"""Initial ratio of normal work time to an unsuccessful wait. It doubles on each consecutive failure, up to ``MOST``."""
 MOST: Final = 80
 
 
 class Quiet:
-    """A bounded wait for everything else to end: one attempt that runs for hours must not stop the worker.
+    """A bounded wait for all running attempts to finish, so that one long attempt cannot stall the worker.
 
-    Nor may waiting for it again and again: of a worker's time a sixth goes to that at most, and soon far less.
-    ``clock`` gives seconds that only grow.
+    Backoff limits unsuccessful waits to at most a sixth of the worker's time. ``clock`` returns monotonic seconds.
     """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
@@ -27,10 +26,10 @@ class Quiet:
         self._began = self._until = self._not_before = 0.0
         self._times = FIRST
         self.vain = False
-        """The last time that it was quiet there was nothing to attempt: a gate keeps it back."""
+        """Whether the last exclusive claim was empty, which means that the delivery is blocked."""
 
     def begin(self, within_s: float) -> bool:
-        """Wait for quiet, up to so many seconds; False: it was waited for in vain not long ago."""
+        """Start a wait of up to ``within_s`` seconds. Return False while backing off."""
         now = self._clock()
         if now < self._not_before:
             return False
@@ -39,7 +38,7 @@ class Quiet:
         return True
 
     def found(self, anything: bool) -> bool:
-        """Whether there was something to attempt alone, once it was quiet; if not, it works as usual for a while."""
+        """Record and return whether the exclusive claim found a delivery. Back off if it did not."""
         self.vain = not anything
         if anything:
             self._times = FIRST
@@ -49,7 +48,7 @@ class Quiet:
         return anything
 
     def lasts(self) -> bool:
-        """Whether there is time left to wait."""
+        """Return whether the wait has time left. Back off if it has none."""
         if self._clock() < self._until:
             return True
         self._pause()
@@ -62,10 +61,11 @@ class Quiet:
 
 
 class SoloTurns:
-    """Turns of what must be attempted alone where no child can do it: all else in this worker ends first.
+    """The state of a worker's exclusive attempts, used when isolated processes are unavailable.
 
-    ``on_solo()`` is called when something is due, and says whether others see to it (None: they did, in vain); without
-    it, nobody does. ``within_s`` is how long all else may take to end.
+    ``on_solo()`` is called when a due delivery needs isolation. It returns True if child processes handle it, None if
+    they found it blocked, or False if this worker must run it (the default without a callback). ``within_s`` limits
+    the wait for other attempts to finish.
     """
 
     def __init__(self, on_solo: Callable[[], bool | None] | None, within_s: float) -> None:
@@ -73,17 +73,17 @@ class SoloTurns:
         self._within_s = within_s
         self._quiet = Quiet()
         self.is_next = False
-        """The next claim is for something to be attempted alone."""
+        """Whether the next claim is for an exclusive attempt."""
         self._is_running = False
-        """What runs now is attempted alone."""
+        """Whether an exclusive attempt is running."""
 
     @property
     def is_on(self) -> bool:
-        """Whether something is attempted alone, or is to be as soon as nothing else runs."""
+        """Whether an exclusive attempt is running or waiting for the slots to empty."""
         return self.is_next or self._is_running
 
     def heard(self, claimed: Claimed) -> bool:
-        """Take in what a claim has found, and return whether something is due that it could not have."""
+        """Update the state from a claim, and return whether due work was blocked."""
         is_gated = claimed.closed and not self.is_next
         self._is_running = self.is_next and self._quiet.found(bool(claimed.leases))
         if not claimed.solo:
@@ -95,7 +95,10 @@ class SoloTurns:
         return is_gated or (is_vain and not self.is_next)
 
     def goes_on(self, busy: int) -> bool:
-        """Whether it is still on while so many attempts run: it ends with its own, or when it has waited too long."""
+        """Return whether exclusive mode continues with ``busy`` attempts running.
+
+        It ends when the exclusive attempt finishes or the wait times out.
+        """
         self._is_running = self._is_running and busy > 0
         self.is_next = self.is_next and (busy == 0 or self._quiet.lasts())
         return self.is_on

@@ -1,4 +1,4 @@
-"""Failures in a row: what the log says of them, and how long to wait before the next try."""
+"""Logging and backoff for consecutive failures."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ _log = logging.getLogger("redrive.worker")
 
 
 def backoff(failures: int, u: float) -> float:
-    """Seconds before the next try: doubling, capped, and spread by ``u`` in [0, 1) for a fleet's ledger's sake."""
+    """Return the retry delay in seconds: capped exponential backoff with jitter from ``u`` in [0, 1)."""
     return float(min(_FIRST_S * 2 ** min(failures, 10), _LAST_S) * (0.5 + u))
 
 
 class Failures:
-    """Counts how often in a row something has failed. ``what`` is its name in the log, as in "reaping failed".
+    """A counter of one operation's consecutive failures.
 
-    ``random`` returns a float in [0, 1).
+    ``what`` names the operation in logs, as in "reaping failed". ``random`` returns a float in [0, 1).
     """
 
     def __init__(self, what: str, random: Callable[[], float], level: int = logging.ERROR) -> None:
@@ -29,12 +29,12 @@ class Failures:
         self._random = random
         self._level = level
         self.count = 0
-        """Failures since it last worked."""
+        """Number of failures since the last success."""
 
     def failed(self, exc: Exception) -> float:
-        """Count one more, and return the seconds to wait before the next try.
+        """Count a failure and return the retry delay in seconds.
 
-        The log has the first, the tenth and every hundredth, with a traceback if it is not an error of redrive's own.
+        Log the first, the tenth and every hundredth failure, with a traceback unless it is a redrive error.
         """
         self.count += 1
         if self.count in (1, 10) or self.count % 100 == 0:
@@ -43,7 +43,7 @@ class Failures:
         return backoff(self.count, self._random())
 
     def worked(self) -> None:
-        """Begin to count anew."""
+        """Reset the counter after a success."""
         if self.count:
             _log.warning("%s works again; it had failed %d in a row", self._what, self.count)
             self.count = 0

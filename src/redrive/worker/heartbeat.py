@@ -1,8 +1,8 @@
-"""Heartbeats: a thread that extends leases at a third of their time, or sooner.
+"""The heartbeat thread, which extends a worker's leases.
 
-A thread, so that a handler that blocks the event loop does not lose every lease of the worker with it. It stops
-last of all, after the drain. It also knows when a lease that has run out proves that its worker is lost: not just after
-an outage of the ledger, nor after its clock was set forward.
+It is a thread so that a handler that blocks the event loop does not cost the worker all its leases. It stops last,
+after the drain. It also decides whether an expired lease proves that its worker is dead, which is not the case just
+after a ledger outage or a forward clock jump.
 """
 
 from __future__ import annotations
@@ -23,17 +23,17 @@ _BOOTTIME: Final[int | None] = getattr(time, "CLOCK_BOOTTIME", None)
 
 
 def lease_clock() -> float:
-    """Seconds that only grow, and grow while the host sleeps where it can tell: a lease ends in its sleep, too."""
+    """Return monotonic seconds, including system suspend where supported, because leases expire during suspend."""
     return time.monotonic() if _BOOTTIME is None else time.clock_gettime(_BOOTTIME)
 
 
 def _ahead(ledger_us: int) -> float:
-    """By how many seconds this ledger time is ahead of :func:`lease_clock`: more than before if it was set forward."""
+    """Return the offset of ledger time from :func:`lease_clock`, in seconds. An increase reveals a clock jump."""
     return ledger_us / 1e6 - lease_clock()
 
 
 MOST_S: Final = 30.0
-"""Seconds between beats at most: a live worker is always well within ``ports.LIVE_US``, whatever its lease time."""
+"""Maximum seconds between heartbeats, which keeps a worker with long leases well within ``ports.LIVE_US``."""
 
 
 class Held(Protocol):
@@ -42,19 +42,18 @@ class Held(Protocol):
     seq: int
     fence: int
     valid_until: float
-    """Seconds of :func:`lease_clock` up to which the lease is certainly this worker's."""
+    """The :func:`lease_clock` time until which the lease is guaranteed to be valid."""
     lost: bool
 
 
 class Heartbeat:
-    """Extends the leases that ``held()`` lists every ``lease_s / 3`` seconds, or every :data:`MOST_S` if that is
-    shorter. After a failed beat the next comes sooner. While ``lives()`` is False, nothing is extended.
+    """A thread that extends the leases in ``held()`` every ``min(lease_s / 3, MOST_S)`` seconds.
 
-    ``random`` returns a float in [0, 1) and spreads the beats after failed ones. ``ledger_time()`` is ledger time in
-    microseconds, as far as it is known without asking.
+    Failed heartbeats are retried sooner, with jitter from ``random()`` in [0, 1). Nothing is extended while ``lives()``
+    is False. ``ledger_time()`` estimates ledger time in microseconds.
 
-    After each beat ``check()`` may raise :class:`~redrive.errors.LedgerVersion`: this release must not go on with the
-    ledger. ``refused(error)`` is told once, in this thread, and leases are extended all the same while it drains.
+    After each heartbeat, ``check()`` may raise :class:`~redrive.errors.LedgerVersion` for an incompatible schema. The
+    thread then calls ``refused(error)`` once and keeps extending leases while the worker drains.
     """
 
     def __init__(
@@ -80,49 +79,49 @@ class Heartbeat:
         self._retry_s = 0.0
         """Seconds from the last failure to the next beat."""
         self._everybody_s = 1.25 * self._interval_s
-        """Seconds in which every live worker beats: one interval, and some time for the beat itself."""
+        """Seconds within which every live worker completes a heartbeat: one interval plus a margin."""
         self._ledger_time = ledger_time
         begun_us = ledger_time()
         self._before_us = begun_us - round(self._everybody_s * 1e6)
-        """Ledger time since which every live worker has had time for a heartbeat before this one began."""
+        """The ledger time one full heartbeat period before this worker started."""
         self._last = lease_clock()
-        """When a beat last reached the ledger."""
+        """The time of the last successful heartbeat."""
         self._ahead = _ahead(begun_us)
         """By how many seconds ledger time was ahead of :func:`lease_clock` when that beat began."""
         self._since = self._last
-        """Since when the ledger has been there, and its clock has not been set forward, as far as this worker knows."""
+        """The time since which this worker has seen no ledger outage or forward clock jump."""
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, name="redrive-heartbeat", daemon=True)
 
     @property
     def healthy(self) -> bool:
-        """Whether the last beat reached the ledger. Until one does, whatever else is written comes too soon."""
+        """Whether the last heartbeat succeeded. If not, the worker must extend its leases before claiming."""
         return not self._failures.count
 
     def proves_loss(self, ledger_us: int) -> bool:
-        """Whether a lease that has run out by this ledger time proves that its worker is lost. From any thread.
+        """Return whether a lease that expired by ``ledger_us`` proves that its worker is dead. Thread-safe.
 
-        It does once every live worker has had time for a heartbeat since this one began, since an outage of the ledger
-        or a stop of this process (which cannot tell the two apart), and since the ledger's clock was set forward.
+        All live workers must have had time for a heartbeat since this worker started, since the last ledger outage or
+        suspension of this process (which look the same), and since the last forward jump of ledger time.
         """
-        last, ahead, since = self._last, self._ahead, self._since  # in this order: they are written in the other
+        last, ahead, since = self._last, self._ahead, self._since  # read in reverse order of writing
         is_set_forward = _ahead(ledger_us) > ahead + self._interval_s
         return since + self._everybody_s <= lease_clock() <= last + 2 * self._interval_s and not is_set_forward
 
     def lost_by(self, ledger_us: int) -> int:
-        """Which leases that have run out are a lost worker's, as :meth:`WorkLedger.reap` asks. From any thread.
+        """Return the expiry cutoff for :meth:`WorkLedger.reap`. Thread-safe.
 
-        All of them, once this worker has been there for long enough. Until then, those that had run out when an earlier
-        worker was there: if none lived for long, each would wait anew, and nobody would ever take them over.
+        This is ``ledger_us`` once :meth:`proves_loss` holds, and until then a time before this worker started. Without
+        that fallback, a series of short-lived workers would each wait anew and never reap anything.
         """
         return ledger_us if self.proves_loss(ledger_us) else self._before_us
 
     def start(self) -> None:
-        """Begin to beat."""
+        """Start the heartbeat thread."""
         self._thread.start()
 
     def stop(self, within_s: float | None = None) -> None:
-        """Stop beating, and wait for a beat in progress, so long at most."""
+        """Stop the thread, waiting up to ``within_s`` seconds for a heartbeat in progress."""
         self._stop.set()
         if self._thread.ident is not None:
             self._thread.join(within_s)
@@ -132,10 +131,10 @@ class Heartbeat:
             self.turn()
 
     def turn(self) -> None:
-        """One beat, and what follows from how it went."""
+        """Send one heartbeat, update the health state and check the schema version."""
         if not self._lives():
             return
-        ahead = _ahead(self._ledger_time())  # before the beat: if the clock is set meanwhile, the next one notices
+        ahead = _ahead(self._ledger_time())  # sample first, so the next heartbeat detects a jump during this one
         try:
             self.beat()
         except Exception as exc:
@@ -147,17 +146,17 @@ class Heartbeat:
         self._look()
 
     def pause(self) -> float:
-        """Seconds until the next beat: several fit into an interval while the ledger is away."""
+        """Return the seconds until the next heartbeat, which is sooner after a failure."""
         return self._retry_s if self._failures.count else self._interval_s
 
     def renew(self) -> None:
-        """Extend at once, in the caller's thread, what may have run out. If that fails, the next beat says so."""
+        """Extend leases now, in the calling thread. Errors are left for the next heartbeat to report."""
         with contextlib.suppress(Exception):
             self.beat()
 
     def _reached(self, ahead: float) -> None:
         now = lease_clock()
-        # Somebody who beat just before the gap, and comes back a little later than this one, may have lost a lease.
+        # After a gap, another live worker's leases may have expired. Give it time to reconnect and extend them.
         if now > self._last + 1.5 * self._interval_s or ahead > self._ahead + self._interval_s:
             self._since = now
         self._ahead = ahead
@@ -180,7 +179,7 @@ class Heartbeat:
         """Extend every lease that is held now, and mark those that turn out to be lost."""
         before = lease_clock()
         held = self._held()
-        # A delivery that was reaped and claimed again may be here under two fences: only the later one can be held.
+        # A delivery that was reaped and claimed again may appear twice. Only the newest fencing token can be valid.
         newest: dict[int, int] = {}
         for entry in held:
             newest[entry.seq] = max(entry.fence, newest.get(entry.seq, 0))

@@ -1,4 +1,4 @@
-"""Python jobs: a user's function as a handler, async or in a thread."""
+"""Execution of job handlers: async functions on the event loop, and sync functions in threads."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
 from redrive.worker import children
 from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context
-from redrive.worker.context import LeaseLost as LeaseLost  # where 0.3.0 had it
+from redrive.worker.context import LeaseLost as LeaseLost  # re-exported for compatibility with 0.3.0
 from redrive.worker.django import drop_broken_connections, fresh_connections
 from redrive.worker.outcomes import (
     RAISED,
@@ -50,7 +50,7 @@ _UNDECODABLE: Final = Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
 _LEASE_GONE: Final = object()
 _STOPPED: Final = object()
 LATE_S: Final = 0.5
-"""What has waited longer for a thread looks whether it was paused meanwhile: that is in force within a second."""
+"""A job that waits this many seconds for a thread rechecks for pauses, so that a pause applies within a second."""
 
 WasClosed = Callable[[Lease], Awaitable[bool]]
 Stopped = Callable[[Lease], bool]
@@ -58,7 +58,7 @@ Stopped = Callable[[Lease], bool]
 
 Function = Callable[[Context, Any], Any]
 ConfirmFunction = Callable[[Context, Any], Any]
-"""True: the effect is there. False: it is not, run again. None: cannot tell, try later."""
+"""A check of whether an earlier attempt took effect. Returns True (done), False (run again) or None (check later)."""
 
 
 class HandlerOptions(TypedDict, total=False):
@@ -74,10 +74,10 @@ class HandlerOptions(TypedDict, total=False):
 
 
 class JobHandler:
-    """One user function, its policy and its decoders. Sync functions run in threads.
+    """A registered job function with its retry policy and decoders. Sync functions run in threads.
 
-    ``outcomes`` maps exception types to what they mean: a :class:`Retry`, :class:`Permanent`, :class:`NoOp` or
-    :class:`Unknown` instance; the most derived match wins, and what matches nothing is retryable.
+    ``outcomes`` maps exception types to :class:`Retry`, :class:`Permanent`, :class:`NoOp` or :class:`Unknown`
+    instances. The most specific type wins, and unmapped exceptions are retryable.
     """
 
     def __init__(
@@ -134,11 +134,11 @@ class JobHandler:
         verdict = await self._ask(self.confirm, context, payload, guard)
         if verdict is not None:
             return verdict
-        # None: its lease seems to have run out meanwhile. What was found out is recorded all the same, if it can be.
+        # None means that the lease appears to have expired. Still try to record the confirm function's result.
         return ruled_out(await self._call(context, payload, guard) or OWN_FAULT)
 
     async def _call(self, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
-        """What came of the function. If it was not called: None, or one of the outcomes that are not charged."""
+        """Call the handler. If it could not be called, return None or an outcome that does not count as an attempt."""
         if not guard.holds():
             return None
         pid = children.pid
@@ -161,7 +161,7 @@ class JobHandler:
 
     @staticmethod
     async def _within(seconds: float | None, work: Awaitable[Any]) -> Any:
-        """What a handler's work comes to; :class:`_TimedOut` when its time, and not a limit of its own, ran out."""
+        """Await ``work``, raising :class:`_TimedOut` after ``seconds``. Its own ``TimeoutError`` passes through."""
         if seconds is None:
             value = await work
             return value if value is None else await _settled(value)
@@ -179,7 +179,7 @@ class JobHandler:
 
         def call() -> tuple[Any, BaseException | None]:
             try:
-                # It may have waited long for a thread, and the process may have been stopped meanwhile.
+                # The lease may have expired while waiting for a thread, or while the process was suspended.
                 if not guard.holds():
                     return _LEASE_GONE, None
                 if time.monotonic() >= asked + LATE_S and self._is_stopped(context._lease):
@@ -200,7 +200,7 @@ class JobHandler:
         try:
             while not (await asyncio.wait({future}, timeout=left))[0]:
                 assert self.timeout_s is not None
-                # Its time runs from when a thread took it.
+                # The timeout starts when a thread picks up the job.
                 left = begun[0] + self.timeout_s - time.monotonic() if begun else self.timeout_s
                 if left <= 0:
                     # A thread cannot be stopped. Recording the outcome now would let a retry run beside it.
@@ -224,7 +224,7 @@ class JobHandler:
         return await self._returned(context, value)
 
     def _not_called(self, context: Context, exc: BaseException) -> Outcome:
-        """A fault of our own: no thread can be started, for example."""
+        """Log an internal failure to call the handler, such as running out of threads, and defer the job."""
         self._tell(logging.ERROR, context, "could not be called", exc)
         return OWN_FAULT
 
@@ -271,7 +271,7 @@ class JobHandler:
         _log.log(level, "%s: handler %s %s", context.delivery_id, self.name, what, exc_info=exc)
 
     async def _ask(self, confirm: ConfirmFunction, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
-        """Ask whether an earlier attempt's effect is there; None means that it is not, and the work may run."""
+        """Call the confirm function. Return None if no earlier attempt took effect and the job may run."""
         begun: list[bool] = []
 
         def ask() -> Any:
@@ -283,10 +283,10 @@ class JobHandler:
             return await _settled(ask() if is_async(confirm) else await self._asked(ask, guard))
 
         verdict = await ask_confirm(answer, self.timeout_s, _log, f"{context.delivery_id}: handler {self.name}")
-        return verdict if begun else OWN_FAULT  # no thread was to be had for it
+        return verdict if begun else OWN_FAULT  # no thread was available
 
     async def _asked(self, ask: Callable[[], Any], guard: LeaseGuard) -> Any:
-        """What a confirm function that is not async returns, from a thread."""
+        """Run a sync confirm function in a thread."""
 
         def call() -> tuple[Any, BaseException | None]:
             try:
@@ -311,11 +311,11 @@ class JobHandler:
 
 
 class _TimedOut(Exception):
-    """The handler's time limit ran out."""
+    """The handler exceeded its timeout."""
 
 
 async def _settled(value: Any) -> Any:
-    """What it comes to: what was handed back to be awaited is awaited, since its work may not even have begun."""
+    """Await any awaitable or future that a handler returned, because its work may not have started yet."""
     while value is not None:
         if isinstance(value, Future):
             value = asyncio.wrap_future(value)
@@ -326,24 +326,24 @@ async def _settled(value: Any) -> Any:
 
 
 def is_async(function: Callable[..., Any]) -> bool:
-    """Whether calling it makes a coroutine; objects with an async ``__call__`` count."""
+    """Return whether ``function`` is a coroutine function or has an async ``__call__``."""
     return any(map(inspect.iscoroutinefunction, _called(function)))
 
 
 def _called(function: object) -> tuple[object, object]:
-    """The function, and what an object's call runs."""
-    return function, getattr(type(function), "__call__", None)  # noqa: B004 - looked at, not asked for
+    """Return the object and its type's ``__call__`` method."""
+    return function, getattr(type(function), "__call__", None)  # noqa: B004 - not a callable() test
 
 
 def check_function(function: object, param: str = "handler") -> None:
-    """Raise :class:`ConfigError` for what would count as done without ever having run."""
+    """Raise :class:`ConfigError` for a non-callable, or a generator function, which would succeed without running."""
     generates = any(inspect.isgeneratorfunction(x) or inspect.isasyncgenfunction(x) for x in _called(function))
     if generates or not callable(function):
         raise ConfigError(f"{param} takes a function (context, payload), and no generator", param=param)
 
 
 def with_unknown(policy: Policy, unknown: OnUnknown | str) -> Policy:
-    """``policy``, with what follows an unknown outcome as the handler was told."""
+    """Return a copy of ``policy`` with ``on_unknown`` replaced."""
     try:
         return replace(policy, on_unknown=OnUnknown(unknown))
     except ValueError:

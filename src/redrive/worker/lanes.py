@@ -1,4 +1,4 @@
-"""Whose claim it is: first attempts', retries' or redrives'."""
+"""Division of claims among first attempts, retries and replays."""
 
 from __future__ import annotations
 
@@ -6,20 +6,20 @@ from redrive.domain.ports import Wants
 
 
 class Lanes:
-    """Gives retries and redrives together ``share`` of what is claimed while first attempts wait, half and half.
+    """An allocator that splits ``share`` of claimed work evenly between retries and replays.
 
-    Whole claims, not a part of each: under a limit a claim gets less than it wants, often a single lease, and whoever
-    is asked for first has all of it. What one kind does not use, the ledger gives to the others.
+    It assigns whole claims rather than part of each, because a throttled claim often returns a single lease, which
+    would always go to the lane served first. The ledger gives unused quota to the other lanes.
     """
 
     def __init__(self, share: float) -> None:
         self._share = share
         self._retry = 0.0
         self._redrive = 0.0
-        """What each of them has to come, in leases."""
+        """Each lane's accumulated credit, in leases."""
 
     def wants(self, count: int) -> Wants:
-        """``count`` leases, for whom they are meant first."""
+        """Assign a claim of ``count`` leases to the lane that is next."""
         self._retry += count * self._share / 2
         self._redrive += count * self._share / 2
         if max(self._retry, self._redrive) < count / 2 or not self._share:

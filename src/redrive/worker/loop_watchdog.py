@@ -1,4 +1,4 @@
-"""Whether an event loop still turns: one that a handler holds for good must not keep its work from others for ever."""
+"""Detection of a blocked event loop, so that a hung worker does not keep its leases forever."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ import traceback
 from typing import Final
 
 UNBOUNDED_S: Final = 600.0
-"""For so long a handler without a timeout may hold the loop."""
+"""Seconds that a handler without a timeout may block the event loop."""
 _log = logging.getLogger("redrive.worker")
 
 
 class LoopWatchdog:
-    """Made in the loop's thread, asked from another. ``patience_s`` is for how long the loop may be held.
+    """A check that the event loop responds within ``patience_s`` seconds.
 
-    With ``alone`` this process is there for one attempt at a time, and ends when that holds the loop for longer.
+    Create it in the loop's thread and poll it from another. An isolated process (``alone``) exits if the check fails.
     """
 
     def __init__(self, patience_s: float, *, alone: bool = False) -> None:
@@ -29,15 +29,15 @@ class LoopWatchdog:
         self._loop = asyncio.get_running_loop()
         self._thread = threading.get_ident()
         self._asked: float | None = None
-        """When the loop was asked what it has not answered yet."""
+        """When the unanswered ping was sent, or None."""
         self._told = False
 
     def lives(self) -> bool:
-        """Whether the loop has answered in time, as far as can be told now."""
+        """Ping the event loop, and return False if a previous ping is overdue."""
         now = time.monotonic()
         if self._asked is None:
             self._asked, self._told = now, False
-            with contextlib.suppress(RuntimeError):  # it is closed, and answers no more
+            with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(self._answer)
             return True
         if now <= self._asked + self._patience_s:

@@ -1,7 +1,4 @@
-"""Background work: what a worker does at intervals, beside its attempts.
-
-A job is a name, an interval and a function. ``redrive.runtime.periodic`` lists the jobs.
-"""
+"""The runner for a worker's periodic maintenance tasks, which ``redrive.runtime.periodic`` defines."""
 
 from __future__ import annotations
 
@@ -17,28 +14,30 @@ from redrive.worker.failures import Failures
 
 T = TypeVar("T")
 START_S: Final = 60.0
-"""Seconds, on average, after which a job runs for the first time, if its interval is longer."""
+"""Average seconds before the first run of a task whose interval is longer than this."""
 
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """Something to do again and again."""
+    """A periodic maintenance task."""
 
     name: str
-    """What the log calls it, as in "reaping failed"."""
+    """The name used in logs, as in "reaping failed"."""
     every_s: float
     """Seconds between two runs, on average."""
     run: Callable[[], Awaitable[object]]
-    """May raise: it is run again all the same. See :func:`in_thread` for a function that blocks."""
+    """The function to run. Errors do not stop later runs. Wrap blocking functions with :func:`in_thread`."""
     turn_s: float | None = None
-    """One worker of the whole fleet runs it in so many seconds; ``every_s`` is how often each asks for that turn."""
+    """If set, only one worker runs the task per this many seconds. Each worker tries every ``every_s`` seconds."""
     urgent: asyncio.Event | None = None
-    """Runs it at once when set."""
+    """An event that triggers an immediate run."""
 
 
 def in_thread(function: Callable[[threading.Event], T]) -> Callable[[], Awaitable[T]]:
-    """A blocking function as a job's. It gets an event that is set when the worker ends, and is waited for: the ledger
-    must not be closed under it.
+    """Wrap a blocking function as a maintenance task.
+
+    The function receives an event that is set at shutdown. Cancellation waits for it, so that the ledger is not closed
+    while in use.
     """
 
     async def run() -> T:
@@ -54,9 +53,9 @@ def in_thread(function: Callable[[threading.Event], T]) -> Callable[[], Awaitabl
 
 
 class Maintenance:
-    """Runs jobs side by side. ``random`` returns a float in [0, 1), and spreads a fleet's runs.
+    """A concurrent runner of maintenance tasks. ``random`` returns a float in [0, 1) for jitter.
 
-    ``take_turn(name, seconds)`` blocks, and says whether a job that one worker does for all is this one's now.
+    The blocking call ``take_turn(name, seconds)`` returns whether this worker should run a task shared by all workers.
     """
 
     def __init__(
@@ -70,7 +69,7 @@ class Maintenance:
         self._random = random
 
     async def run(self) -> None:
-        """Repeat every job until cancelled, and return when the last has ended."""
+        """Repeat every task until cancelled, then wait for them to stop."""
         async with asyncio.TaskGroup() as tasks:
             for job in self._jobs:
                 tasks.create_task(self._repeat(job))
@@ -91,7 +90,7 @@ class Maintenance:
                 failures.worked()
 
     async def _has_turn(self, job: Job) -> bool:
-        """Whether the job is this worker's to run now."""
+        """Return whether this worker should run the task now."""
         seconds = job.turn_s
         return seconds is None or await in_thread(lambda stop: self._take_turn(job.name, seconds))()
 

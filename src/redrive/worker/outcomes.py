@@ -1,6 +1,4 @@
-"""What the end of a Python handler means: the signals and exceptions that it raises, what it returns, and what a
-confirm function answers.
-"""
+"""Mapping of handler exceptions, return values and confirm results to outcomes."""
 
 from __future__ import annotations
 
@@ -20,11 +18,11 @@ TIMED_OUT: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_TIMEOUT)
 _UNKNOWN: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_ERROR)
 SIGNALS: Final = (Retry, Permanent, NoOp, Unknown)
 _NOT_RUN: Final = (GeneratorType, AsyncGeneratorType, map, filter)
-"""Work that begins only once somebody asks for its results."""
+"""Lazy iterators, which do no work unless consumed."""
 
 
 def check_outcomes(outcomes: object) -> dict[type[BaseException], Retry | Permanent | NoOp | Unknown]:
-    """A handler's table of exceptions. Raises :class:`ConfigError`."""
+    """Validate a handler's ``outcomes`` mapping and return a copy. Raise :class:`ConfigError` if it is invalid."""
     found: dict[type[BaseException], Retry | Permanent | NoOp | Unknown] = {}
     for kind, signal in dict(outcomes).items() if isinstance(outcomes, Mapping) else ():
         if not (isinstance(kind, type) and issubclass(kind, BaseException)):
@@ -38,13 +36,13 @@ def check_outcomes(outcomes: object) -> dict[type[BaseException], Retry | Perman
 
 
 def error_name(exc: BaseException) -> str:
-    """An exception's class, as a traceback names it."""
+    """Return the exception's class name as it appears in a traceback."""
     kind = type(exc)
     return (kind.__qualname__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__qualname__}")[:200]
 
 
 def outcome_of(signal: BaseException) -> Outcome:
-    """The one table from what a handler raised to an outcome."""
+    """Map an exception raised by a handler to an outcome."""
     if isinstance(signal, Retry):
         return Outcome(
             OutcomeKind.RETRYABLE,
@@ -65,10 +63,10 @@ def outcome_of(signal: BaseException) -> Outcome:
 
 
 def instead_of_result(value: object) -> BaseException | None:
-    """The exception that a handler meant to raise, or should have, where it returned what can be no result."""
+    """Return the exception to report if a handler returned an exception, lazy iterator or uncalled function."""
     if isinstance(value, BaseException) or (isinstance(value, type) and issubclass(value, BaseException)):
         try:
-            raise value  # "return Retry()" and "return Retry" mean what "raise" does
+            raise value  # treat "return Retry()" and "return Retry" like "raise"
         except BaseException as exc:
             return exc
     if isinstance(value, _NOT_RUN):
@@ -81,9 +79,9 @@ def instead_of_result(value: object) -> BaseException | None:
 async def ask_confirm(
     ask: Callable[[], Awaitable[object]], within_s: float | None, log: Logger, whose: str
 ) -> Outcome | None:
-    """Ask a confirm function whether an earlier attempt's effect is there. None: it is not, and the work may run.
+    """Call a confirm function. Return None if no earlier attempt took effect and the delivery may run.
 
-    ``whose`` function it is begins what the log says where it raises, or does not answer in time.
+    ``whose`` prefixes the log message if the function raises or times out.
     """
     try:
         async with asyncio.timeout(within_s) as limit:

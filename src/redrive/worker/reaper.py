@@ -1,4 +1,4 @@
-"""Ending what lost workers left behind."""
+"""The reaper, which processes expired leases and deliveries past their maximum age."""
 
 from __future__ import annotations
 
@@ -22,13 +22,14 @@ async def reap(
     *,
     reaped: Callable[[Reaped], None],
 ) -> None:
-    """Reap all that has expired. ``random`` returns a float in [0, 1); ``reaped`` is told of each batch.
+    """Process all expired leases and deliveries, calling ``reaped`` after each batch.
 
-    Leases may have run out whose workers live: ``lost_by`` tells them apart, see :meth:`WorkLedger.reap`.
+    ``lost_by`` protects expired leases whose workers may be alive (see :meth:`WorkLedger.reap`). ``random`` returns a
+    float in [0, 1).
     """
     more = True
     while more and await ledger.overdue():
-        # What this worker knows comes first, and while the ledger takes no outcome, nothing is reaped.
+        # Record this worker's own outcomes first, so that a finished attempt is not reaped as lost.
         await closer.caught_up()
         done = await ledger.reap(REAP_BATCH, [random() for _ in range(REAP_BATCH)], routes, lost_by)
         if done.expired_leases:

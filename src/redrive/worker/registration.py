@@ -1,4 +1,4 @@
-"""How a worker gets on the register of a ledger that may be busy, and waits for anything until it is told to stop."""
+"""Worker registration, with retries that a shutdown can interrupt."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _log = logging.getLogger("redrive.worker")
 
 
 async def unless(stopping: asyncio.Event, work: Awaitable[T]) -> T | None:
-    """What ``work`` returns; None as soon as ``stopping`` is set, whatever becomes of it."""
+    """Return the result of ``work``, or cancel it and return None as soon as ``stopping`` is set."""
     working, stopped = asyncio.ensure_future(work), asyncio.create_task(stopping.wait())
     try:
         await asyncio.wait({working, stopped}, return_when=asyncio.FIRST_COMPLETED)
@@ -28,9 +28,9 @@ async def unless(stopping: asyncio.Event, work: Awaitable[T]) -> T | None:
 async def registered(
     register: Callable[[], Awaitable[int]], stopping: asyncio.Event, random: Callable[[], float]
 ) -> int | None:
-    """Call ``register()`` until the ledger can be written, and return the worker's number; None: told to stop before.
+    """Retry ``register()`` until it succeeds and return the worker's number, or None if ``stopping`` is set first.
 
-    Whoever has the ledger's write lock may be stopped itself. ``random`` returns a float in [0, 1).
+    There is no time limit, because the write lock's holder may be suspended. ``random`` returns a float in [0, 1).
     """
     failures = 0
     while not stopping.is_set():

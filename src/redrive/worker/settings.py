@@ -1,4 +1,4 @@
-"""How a worker behaves."""
+"""Worker settings."""
 
 from __future__ import annotations
 
@@ -12,32 +12,42 @@ from redrive.errors import ConfigError
 
 
 class _Unasked(int):
-    """A number that nobody chose."""
+    """A default value, distinguishable from the same number set explicitly."""
 
 
 SLOTS: Final = _Unasked(100)
 SLOTS_OF_THREADS: Final = _Unasked(16)
-"""Where handlers need a thread: each may open a database connection, and PostgreSQL takes 100 in all."""
+"""Default slots with sync handlers. Each thread may open a connection, and PostgreSQL allows 100 by default."""
 
 
 @dataclass(frozen=True, slots=True, init=False)
 class WorkerSettings:
-    """How a worker behaves. Times are seconds, a timedelta or text (``"30s"``), and are read as seconds.
+    """Concurrency, timing and isolation settings for a worker.
 
-    ``slots`` bounds what runs at once, and with it what can be charged by one crash: 100, or 16 where a handler is not
-    async. Where slow destinations hold all of them, a fifth as many are spare, for destinations that hold few; none
-    beside a single slot. No more of your handlers run than there are slots, unless you say how many are spare with
-    ``spare_slots``.
-    A lease lasts ``lease_s`` and is extended at a third of that, so the others notice a lost worker within ``lease_s``
-    plus ``reap_s``. One that has only just started may need half a lease more (docs/decisions/0008).
-    ``threads`` run handlers that are not async; None, the default, is one for each slot, so that what is leased can
-    start at once. With fewer, a job may wait for a thread within its lease; it is not called until it has one, and
-    goes back uncharged if the worker drains first, or if it was paused meanwhile. ``retry_share`` of what is claimed
-    are retries and redrives while first attempts wait too; whichever does not use its part leaves it to the other.
-    ``breaker`` are the rules by which destinations' breakers open and close. ``solo_children``, 8 or one for each slot
-    if those are fewer, are how many processes attempt, one at a time, what may have killed a worker; ``solo_app``
-    (``module:object``) is how they find the application where that is not to be seen. ``app_version`` is what you call
-    the version of your application that runs: the ledger then knows in which of them a job failed.
+    Durations can be seconds, a timedelta or a string such as ``"30s"``. They are stored as seconds.
+
+    Attributes:
+        slots: Maximum concurrent attempts, which also bounds the attempts lost in a crash. Defaults to 100, or to 16 if
+            any handler is sync and ``threads`` is not set.
+        lease_s: Lease duration, 30 s by default. Leases are extended after a third of this time. Other workers detect a
+            dead worker within ``lease_s + reap_s``, or half a lease later if they have just started.
+        reap_s: Interval between checks for expired leases and deliveries. Defaults to 1 s.
+        poll_s: Maximum interval between claims when idle. Defaults to 5 s.
+        drain_s: Time allowed for running attempts to finish at shutdown. Defaults to 20 s.
+        threads: Number of threads for sync handlers. Defaults to one per slot. With fewer, a leased job may wait for a
+            thread. If it is paused or the worker drains first, it is requeued without using an attempt.
+        retry_share: Fraction of claimed work reserved for retries and replays while first attempts are also waiting.
+            Either side can use the other's spare capacity. Defaults to 0.25.
+        solo_children: Maximum number of isolated processes for deliveries that may have crashed a worker. Defaults to
+            the smaller of 8 and ``slots``.
+        solo_app: The application's import path (``module:object``) for isolated processes. Detected by default.
+        breaker: Circuit breaker rules for destinations.
+        spare_slots: Extra slots for other destinations when slow ones occupy all regular slots. Defaults to a fifth of
+            ``slots``, or 0 with a single slot. Unless you set this, at most ``slots`` job handlers run at once.
+        app_version: Your application's version, recorded so that failures can be traced to a deploy.
+
+    Raises:
+        ConfigError: A value is out of range.
     """
 
     slots: int
@@ -68,7 +78,7 @@ class WorkerSettings:
         spare_slots: int | None = None,
         app_version: str | None = None,
     ) -> None:
-        put = object.__setattr__  # it is frozen
+        put = object.__setattr__  # the dataclass is frozen
         put(self, "slots", slots)
         put(self, "lease_s", seconds(lease_s, "lease"))
         put(self, "reap_s", seconds(reap_s, "reap"))
@@ -104,23 +114,23 @@ class WorkerSettings:
             raise ConfigError("worker retry share must be 0 to 1", param="retry_share")
 
     def for_threads(self) -> WorkerSettings:
-        """The same for an application with handlers that are not async."""
+        """Return these settings with the default slot count for sync handlers, unless slots or threads are set."""
         few = isinstance(self.slots, _Unasked) and self.threads is None
         return replace(self, slots=SLOTS_OF_THREADS) if few else self
 
     @property
     def children(self) -> int:
-        """How many children there may be for what must be attempted alone."""
+        """The effective maximum number of isolated processes."""
         return min(8, self.slots) if self.solo_children is None else self.solo_children
 
     @property
     def spare(self) -> int:
-        """How many slots there are for others where slow destinations hold the rest."""
+        """The effective number of spare slots."""
         if self.spare_slots is not None:
             return self.spare_slots
         return max(1, self.slots // 5) if self.slots > 1 else 0
 
     @property
     def thread_limit(self) -> int:
-        """How many threads there may be for handlers that are not async."""
+        """The effective maximum number of threads for sync handlers."""
         return self.slots + (self.spare_slots or 0) if self.threads is None else self.threads

@@ -1,4 +1,4 @@
-"""One lease in a slot of a worker."""
+"""The state of one attempt in a worker."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from redrive.worker.heartbeat import lease_clock
 
 
 class Running(LeaseGuard):
-    """One lease in a slot."""
+    """A lease that occupies a slot, and the progress of its attempt."""
 
     __slots__ = (
         "_lock",
@@ -39,23 +39,23 @@ class Running(LeaseGuard):
         self.on_unknown: OnUnknown | None = None
         self.started = False
         self.dropped = False
-        """The worker itself cancelled the task."""
+        """Whether the worker itself cancelled the task."""
         self.occupied: Awaitable[object] | None = None
         self.task: asyncio.Task[None] | None = None
         self._lock = threading.Lock()
         self._withdrawn = False
 
     def start(self) -> None:
-        """Nothing that happens from here on is uncharged."""
+        """Mark the attempt as started, so that it counts against the retry budget. Raise if it was withdrawn."""
         with self._lock:
             if self._withdrawn:
                 raise Withdrawn
             self.started = True
 
     def withdraw(self) -> bool:
-        """Keep it from starting; False when it has started, or was withdrawn before.
+        """Prevent the attempt from starting. Return False if it has already started or been withdrawn.
 
-        Decided once, against a thread that is about to begin, too.
+        This is atomic with respect to :meth:`start` in another thread.
         """
         with self._lock:
             if self.started or self._withdrawn:
@@ -68,11 +68,11 @@ class Running(LeaseGuard):
         self.occupied = until
 
     def drop(self) -> None:
-        """Cancel the task; what is recorded, if anything, is the caller's business."""
+        """Cancel the task. The caller is responsible for recording any outcome."""
         self.dropped = True
         if self.task is not None:
             self.task.cancel()
 
     def holds(self) -> bool:
-        """Whether the lease is certainly still ours: a worker that was stopped past it must not send."""
+        """Return whether the lease is certainly valid. A worker that was suspended past its expiry must not send."""
         return not self.lost and lease_clock() < self.valid_until and self.occupied is None

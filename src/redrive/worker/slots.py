@@ -1,4 +1,4 @@
-"""What runs in the slots of a worker: each lease from its start to its outcome."""
+"""Execution of leased deliveries in a worker's slots."""
 
 from __future__ import annotations
 
@@ -39,10 +39,10 @@ _log = logging.getLogger("redrive.worker")
 
 
 class Slots:
-    """Runs up to ``count`` leases at once, and ``spare`` more, each in a task. However it ends, its slot is free again.
+    """A pool of ``count`` regular and ``spare`` extra slots, each running one attempt in a task.
 
-    ``close`` takes each outcome that is to be recorded, ``emptied`` is called when nothing runs any more. ``renew``
-    extends all of :meth:`held`, and blocks. ``random`` returns a float in [0, 1) and spreads retries.
+    ``close`` receives each outcome to record, and ``emptied`` is called when the last attempt finishes. ``renew`` is a
+    blocking call that extends all leases in :meth:`held`. ``random`` returns a float in [0, 1) for retry jitter.
     """
 
     def __init__(
@@ -69,7 +69,7 @@ class Slots:
         self._random = random
         self._blocks = Blocks(account)
         self._granted: dict[tuple[int, int], Running] = {}
-        """What claims have brought and the event loop has not taken yet."""
+        """Leases that have been granted but not yet started by the event loop."""
         self.running: dict[tuple[int, int], Running] = {}
         self.stuck = StuckAttempts(handlers, count)
         self.freed = asyncio.Event()
@@ -77,17 +77,19 @@ class Slots:
 
     @property
     def free(self) -> int:
-        """How many more may start."""
+        """The number of free regular slots."""
         return self._count - len(self.running) + len(self.stuck.entries)
 
     @property
     def handlers(self) -> int:
-        """How many run their user's code, with what still has a thread after its time-out."""
+        """The number of attempts running application code, including timed-out threads."""
         return sum(runs_user_code(one.lease.handler) for one in self.running.values())
 
     def for_others(self) -> tuple[int, list[tuple[str, str]]]:
-        """How many spare slots to fill now, and which (handler, destination) pairs must not get them, because they hold
-        as many slots as are left. Only half is offered, so that some remain for the next.
+        """Return how many spare slots to fill, and the ``(handler, destination)`` pairs to exclude.
+
+        A pair is excluded if it occupies at least as many slots as remain. Only half of the remaining slots are
+        offered, to leave some for the next destination.
         """
         left = self.free + self._spare
         if left <= 0:
@@ -97,7 +99,7 @@ class Slots:
 
     @property
     def busy(self) -> bool:
-        """Whether anything runs."""
+        """Whether any attempt is running."""
         return bool(self.running)
 
     def all_stuck_since(self, since: float) -> bool:
@@ -105,37 +107,35 @@ class Slots:
         return sum(found <= since for found in self.stuck.entries.values()) == len(self.running)
 
     def held(self) -> list[Running]:
-        """All that is to be extended. Safe to call from any thread."""
-        return [*self._granted.copy().values(), *self.running.copy().values()]  # the way that an entry goes
+        """Return the leases to extend. Thread-safe."""
+        return [*self._granted.copy().values(), *self.running.copy().values()]  # read in the order entries move
 
     def grant(self, valid_until: float, leases: Sequence[Lease]) -> None:
-        """Hold what a claim has just brought, certainly until then (by ``heartbeat.lease_clock``). Safe to
-        call from any thread.
-        """
+        """Track newly claimed leases, valid until ``valid_until`` on ``heartbeat.lease_clock``. Thread-safe."""
         for lease in leases:
             self._granted[lease.seq, lease.fence] = Running(lease, valid_until)
 
     def forget(self) -> None:
-        """What was granted since the last start does not count: the claim has failed."""
+        """Discard the unstarted leases of a failed claim."""
         self._granted.clear()
 
     def start(self, lease: Lease) -> None:
-        """Execute what was granted. What runs already goes on, and does not begin again."""
+        """Start a granted lease, unless it is already running."""
         key = lease.seq, lease.fence
         entry = self._granted[key]
         if key in self.running:
-            pass  # brought twice: by a claim that was to find what an answer that was lost may have held
+            pass  # returned again by a claim that recovered leases after a lost response
         elif self._blocks.stands(lease):
             self._finish(entry, THROTTLED, 0)
         else:
             self.running[key] = entry
             entry.task = asyncio.get_running_loop().create_task(self._execute(entry))
-            # A task that is cancelled before its first step runs no line of its own.
+            # Use a callback, because a task cancelled before it starts runs none of its own cleanup.
             entry.task.add_done_callback(partial(self._release, entry))
         del self._granted[key]
 
     def give_back(self, leases: Sequence[Lease]) -> None:
-        """Return uncharged what was granted and will not start."""
+        """Requeue granted leases that will not be started, without counting an attempt."""
         for lease in leases:
             key = lease.seq, lease.fence
             entry = self._granted.get(key)
@@ -145,14 +145,14 @@ class Slots:
                 del self._granted[key]
 
     def withdraw(self) -> None:
-        """Return everything that has not started, uncharged."""
+        """Requeue every delivery that has not started, without counting an attempt."""
         for entry in list(self.running.values()):
             if entry.withdraw():
                 entry.drop()
                 self._finish(entry, INTERRUPTED, 0)
 
     async def abandon(self, within_s: float) -> None:
-        """Cancel everything, and record nothing of it: the leases expire. What takes longer to end is left alone."""
+        """Cancel all attempts and let their leases expire. Wait up to ``within_s`` seconds for the tasks."""
         entries = list(self.running.values())
         for entry in entries:
             entry.drop()
@@ -161,7 +161,7 @@ class Slots:
 
     def _release(self, entry: Running, task: asyncio.Task[None]) -> None:
         if task.cancelled() and not entry.dropped and entry.occupied is None:
-            # By whoever cancels every task of a loop, before the first step.
+            # The task was cancelled externally before it started.
             self._finish(entry, INTERRUPTED, 0)
         self.running.pop((entry.seq, entry.fence), None)
         self.stuck.entries.pop(entry, None)
@@ -181,26 +181,26 @@ class Slots:
             raise
         except BaseException as exc:
             if entry.dropped:
-                # Drained or abandoned. Whoever cancelled decides what, if anything, is recorded.
+                # The worker cancelled this task and is responsible for recording any outcome.
                 raise
             if not entry.withdraw():
-                # SystemExit, or a cancellation that is not ours: the handler's, and no reason to stop the others.
+                # SystemExit or an external cancellation fails this attempt but must not stop the others.
                 _log.error("handler %s raised outside its own guard", lease.handler, exc_info=exc)
                 outcome = replace(RAISED, error=error_name(exc))
             elif isinstance(exc, asyncio.CancelledError):
                 outcome = INTERRUPTED
             else:
-                # No attempt was made, whatever it was: the ledger does not answer, for example.
+                # The handler never started, for example because the ledger is unreachable.
                 known = isinstance(exc, RedriveError)
                 _log.error("handler %s could not start: %s", lease.handler, exc, exc_info=None if known else exc)
                 outcome = replace(OWN_FAULT, error=error_name(exc))
         if outcome is not None:
-            # Withdrawn, it cannot begin now in a thread either.
+            # Withdrawing also prevents a queued thread from starting the handler.
             if outcome.kind in UNCHARGED and not entry.withdraw() and entry.started:
                 _log.error("handler %s said %s of what it had started: charged", lease.handler, outcome.kind)
                 outcome = RAISED
             self._finish(entry, outcome, int((time.monotonic() - begun) * 1e6))
-        # After its outcome was taken: the heartbeat looks for a lease here first, and then among the outcomes.
+        # Remove the entry only after queueing its outcome, so that the heartbeat always finds the lease.
         self.running.pop((lease.seq, lease.fence), None)
         self.stuck.entries.pop(entry, None)
 
@@ -215,15 +215,15 @@ class Slots:
         if entry.occupied is not None:
             await entry.occupied
         if outcome is None and not entry.lost and entry.withdraw():
-            return INTERRUPTED  # the ledger does not say whose it is; if it is ours, nothing has begun
+            return INTERRUPTED  # ownership is unconfirmed, but nothing has started
         return outcome
 
     async def _is_ours(self, entry: Running) -> bool:
-        """Whether a lease under which nothing has started is held after all, though its time seemed to be over.
+        """Renew an unstarted lease that appears expired, and return whether it is still held.
 
-        It may have been granted later than this worker counts: a claim can wait for a lock for long.
+        The worker times a lease from when it sent the claim, which may have waited a long time for a lock.
         """
-        for _ in range(2):  # a renewal that is under way may not know of this lease
+        for _ in range(2):  # a renewal already in progress may not include this lease
             if entry.started or entry.lost or entry.dropped:
                 return False
             if entry.holds():
@@ -240,15 +240,15 @@ class Slots:
     def _finish(self, entry: Running, outcome: Outcome, duration_us: int) -> None:
         lease = entry.lease
         self.tally.ended(lease, outcome, duration_us)
-        if outcome.flags._value_ & _CLOSED:  # the plain value: members of a Flag are compared in Python
-            return  # it is on the ledger
+        if outcome.flags._value_ & _CLOSED:  # the raw value avoids slow Flag operations
+            return  # the handler has already recorded the outcome
         if outcome.kind is OutcomeKind.RETRYABLE and self._blocks.learn(lease, outcome):
             self._throttle(entry)
         u = 0.0 if outcome.kind in SUCCESS else self._random()
         self._close(Closing.of(lease, outcome, u, duration_us))
 
     def _throttle(self, told: Running) -> None:
-        """What has not started of a destination that has just asked everybody to wait goes back, uncharged."""
+        """Requeue unstarted deliveries to a destination that is rate limiting us, without counting an attempt."""
         for other in list(self.running.values()):
             if other is not told and self._blocks.together(told.lease, other.lease) and other.withdraw():
                 other.drop()

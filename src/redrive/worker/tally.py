@@ -1,4 +1,4 @@
-"""What a worker did since its last report."""
+"""Worker statistics accumulated between reports."""
 
 from __future__ import annotations
 
@@ -13,22 +13,24 @@ from redrive.worker.counts import Counts
 
 INTERVAL_S: Final = 1.0
 ASKS: Final = 5
-"""So many more reports name a destination after something failed there: its breaker is judged once every worker has
-had the time to report, and a silent destination may bring nothing new before its next time-out.
+"""Number of further reports that include a destination after a failure.
+
+Its circuit breaker is evaluated only after all workers have had time to report, and an unresponsive destination may
+produce no new outcome until the next timeout.
 """
 TENANTS: Final = 1000
-"""Tenants that one report names; the others are counted together, as nobody's."""
+"""Maximum number of tenants named in a report. The rest are aggregated under an empty name."""
 
 
 class Tally:
-    """Counts. Used in the event loop's thread alone."""
+    """Claim and attempt statistics. Use them only in the event loop's thread."""
 
     def __init__(self) -> None:
         self._probes: set[int] = set()
         self._asking: dict[str, tuple[int, int]] = {}
-        """Where something failed lately: in how many more reports to name it, and how many credentials it refused."""
+        """For each recently failing destination: the reports remaining and the count of rejected credentials."""
         self.urgent = asyncio.Event()
-        """A delivery that tried a destination has ended: somebody waits for that."""
+        """Set when a circuit breaker probe finishes, to trigger an immediate report."""
         self.counts = Counts()
         self._clear()
 
@@ -37,7 +39,7 @@ class Tally:
         self._claims = self._empty = self._lock_wait_us = 0
 
     def claimed(self, claimed: Claimed) -> None:
-        """Count one claim, and what each tenant was given."""
+        """Count a claim, with each tenant's leases and queue wait time."""
         self._claims += 1
         self._empty += not claimed.leases
         self._lock_wait_us += claimed.lock_wait_us
@@ -55,9 +57,9 @@ class Tally:
                     found[2] = dwell
 
     def ended(self, lease: Lease, outcome: Outcome, duration_us: int) -> None:
-        """Count one attempt's end."""
+        """Count a finished attempt."""
         if outcome.kind in UNCHARGED:
-            self._probes.discard(lease.seq)  # it tried nothing; the next one does, once its lease would have ended
+            self._probes.discard(lease.seq)  # the probe never ran; another starts when its lease would have expired
             return
         self.counts.ended(lease, outcome, duration_us)
         if self._probes and lease.seq in self._probes:
@@ -65,7 +67,7 @@ class Tally:
             self.urgent.set()
 
     def take(self) -> WorkerReport | None:
-        """What there is to report, and begin anew; None: nothing."""
+        """Return a report and reset the counters, or return None if there is nothing to report."""
         destinations = self.counts.destinations()
         told = {one.destination for one in destinations}
         destinations += [
@@ -86,7 +88,7 @@ class Tally:
             self._claims,
             self._empty,
             self._lock_wait_us,
-            sum(end.attempts for end in ends if end.by_duration),  # those of lost workers are not its own
+            sum(end.attempts for end in ends if end.by_duration),  # excludes attempts reaped from dead workers
             sum(end.duration_us for end in ends),
             ends,
             succeeded,

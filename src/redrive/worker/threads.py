@@ -6,8 +6,8 @@ from redrive.process.threads import DaemonExecutor
 
 
 class Threads(DaemonExecutor):
-    """A handler that never returns must not keep a drained process from ending."""
+    """A daemon thread pool, so that a hung handler cannot prevent a drained process from exiting."""
 
     def close(self) -> None:
-        """Start nothing more; threads end when what they run has returned."""
+        """Cancel queued calls without waiting for running ones."""
         self.shutdown(wait=False, cancel_futures=True)
