@@ -60,7 +60,7 @@ def test_it_does_and_tells_what_the_library_does(here: Night, address: str) -> N
         first, _ = far.enqueue_many(jobs, allow_unknown=True)
         assert app.enqueue_many(jobs[:1], allow_unknown=True)[0].delivery_id == first.delivery_id
         assert app.operations.policy(first.delivery_id) == policy
-        with pytest.raises(Conflict, match="another type or payload"):
+        with pytest.raises(Conflict, match="type or payload"):
             far.publish("order.paid", {"n": 2}, event_id="E")
         here.work(BUSY)
         far_away, near = far.operations, app.operations

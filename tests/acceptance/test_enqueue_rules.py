@@ -213,7 +213,7 @@ def test_a_time_more_than_ten_years_ahead_is_refused_as_a_delay_is(tmp_path: Pat
             assert app.enqueue("job", key=1, at=bound).created
             return
         for given in ({"at": bound + timedelta(seconds=seconds)}, {"delay": timedelta(days=3660, seconds=seconds)}):
-            with pytest.raises(InvalidInput, match="is longer than ten years") as caught:
+            with pytest.raises(InvalidInput, match="ten years") as caught:
                 app.enqueue("job", key=1, **given)
             assert caught.value.param == next(iter(given))
         assert stored(app) == 0

@@ -103,7 +103,7 @@ def test_what_cannot_be_a_token_is_refused(desk: Desk) -> None:
         tokens.create("ada", Role.VIEWER, event_types=["order*"])
     with pytest.raises(InvalidInput, match="lasts for some time"):
         tokens.create("ada", Role.VIEWER, lasts_us=0)
-    with pytest.raises(InvalidInput, match="a role is one of: viewer, operator, approver, admin"):
+    with pytest.raises(InvalidInput, match="viewer, operator, approver, admin"):
         Role.read("root")
     with pytest.raises(NotFound):
         tokens.revoke("tok_none")

@@ -161,7 +161,7 @@ def test_django_migrates_the_table(url: str) -> None:
                 transaction.set_rollback(rolled_back, using=connection.alias)
         with transaction.atomic(using=connection.alias):
             assert inbox.prune(connection) == 0
-        with pytest.raises(InvalidInput, match="Django creates"):
+        with pytest.raises(InvalidInput, match="INSTALLED_APPS"):
             inbox.create(connection)
 
 
@@ -291,7 +291,7 @@ def test_bad_arguments_are_refused() -> None:
             Inbox(**wrong)  # type: ignore[arg-type]
         assert caught.value.param == param
     for message in ("", "a.b", "x" * 256, None, 7):
-        with pytest.raises(InvalidInput, match="no message's ID"):
+        with pytest.raises(InvalidInput, match="message_id"):
             Inbox().first(None, message)  # type: ignore[arg-type]
 
 

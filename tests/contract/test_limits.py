@@ -151,7 +151,7 @@ def test_a_limit_that_a_gate_cannot_have_changes_nothing(desk: Desk, limits: Lim
         (Gate(GateKind.ALL, "x"), {"concurrency": 5}, "needs its name"),
         (Gate(GateKind.TENANT, "a\x00b"), {"concurrency": 5}, "control character"),
         (ACME, {"concurrency": 0}, "must be 1 to"),
-        (ACME, {"burst": 5}, "belongs to a rate"),
+        (ACME, {"burst": 5}, "burst requires"),
         (ACME, {"rate": "fast"}, "not a rate"),
         (ACME, {}, "nothing to set"),
         (ACME, {"concurrency": 1, "reason": " "}, "reason is required"),

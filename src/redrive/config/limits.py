@@ -48,7 +48,7 @@ def parse_limits(table: Mapping[str, Any]) -> dict[Gate, Limit]:
     found: dict[Gate, Limit] = {}
     for kind, named in table.items():
         if kind not in _KINDS:
-            raise InvalidInput(f"limits.{kind} is no kind of limit", param="limits", hint=_near(kind, list(_KINDS)))
+            raise InvalidInput(f"limits.{kind} is not a limit scope", param="limits", hint=_near(kind, list(_KINDS)))
         if not isinstance(named, Mapping):
             raise InvalidInput(f"limits.{kind} must be a table", param="limits", hint="for example [limits.all]")
         if kind == GateKind.ALL.label:
@@ -58,7 +58,7 @@ def parse_limits(table: Mapping[str, Any]) -> dict[Gate, Limit]:
             where = f"limits.{kind}.{name}"
             if not isinstance(values, Mapping):
                 raise InvalidInput(
-                    f"limits.{kind} holds a table for each name",
+                    f"limits.{kind} must contain a table for each name",
                     param="limits",
                     hint=f"for example [limits.{kind}.acme]",
                 )
@@ -73,7 +73,7 @@ def configured(limits: Mapping[Gate, Limit] | Mapping[str, Any]) -> dict[Gate, L
         raise InvalidInput(
             f"limits must be a table, not {type(limits).__name__}",
             param="limits",
-            hint='as in {"all": {"rate": "10/s"}}',
+            hint='for example {"all": {"rate": "10/s"}}',
         )
     found: dict[Gate, Limit] = {}
     for gate, limit in limits.items():
@@ -90,7 +90,7 @@ def configured(limits: Mapping[Gate, Limit] | Mapping[str, Any]) -> dict[Gate, L
 def _limit(where: str, gate: Gate, values: Mapping[str, Any]) -> Limit:
     for name in values:
         if name not in _LIMIT:
-            raise InvalidInput(f"{where}.{name} is no limit", param="limits", hint=_near(name, list(_LIMIT)))
+            raise InvalidInput(f"{where}.{name} is not a setting", param="limits", hint=_near(name, list(_LIMIT)))
     try:
         limit = build(**values)
         check(gate, limit)
@@ -118,7 +118,7 @@ def build(
             raise InvalidInput(f"{name} must be a whole number", param=name)
     words = {when.label: when for when in WhenFull}
     if when_full is not None and (not isinstance(when_full, str) or when_full not in words):
-        raise InvalidInput("when_full is refuse or flag", param="when_full")
+        raise InvalidInput("when_full must be refuse or flag", param="when_full")
     return Limit(
         None if rate is None else Rate.parse(rate),
         burst,
@@ -142,7 +142,7 @@ def parse_breaker(table: Mapping[str, Any]) -> BreakerRules:
             values[_BREAKER[name]] = duration_us(raw, f"breaker.{name}")
         elif name == "enabled":
             if not isinstance(raw, bool):
-                raise InvalidInput("breaker.enabled is true or false", param="breaker")
+                raise InvalidInput("breaker.enabled must be true or false", param="breaker")
             values[name] = raw
         elif (
             isinstance(raw, bool) or not isinstance(raw, int | float) or (name == "volume" and not isinstance(raw, int))
@@ -185,4 +185,4 @@ def one(limit: Limit) -> str:
 
 def _near(name: str, known: list[str]) -> str:
     near = difflib.get_close_matches(name, known, 1)
-    return f"did you mean {near[0]}?" if near else f"there are: {', '.join(known)}"
+    return f"did you mean {near[0]}?" if near else f"valid names: {', '.join(known)}"

@@ -108,7 +108,7 @@ def _threads(raw: Any, text: bool) -> int | None:
 def _seconds(attribute: str) -> Callable[[Any, bool], float]:
     def read(raw: Any, text: bool) -> float:
         if isinstance(raw, bool) or not isinstance(raw, int | float | str):
-            raise Expected("a length of time, for example 30, 2.5 or '500ms'")
+            raise Expected("a duration, for example 30, 2.5 or '500ms'")
         seconds = duration_us(raw, attribute.removesuffix("_s")) / 1e6
         WorkerSettings(**{attribute: seconds})  # type: ignore[arg-type]
         return seconds

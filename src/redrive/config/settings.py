@@ -316,7 +316,7 @@ def _files(here: Path, chosen: str | None, profile: str | None) -> list[_Layer]:
     for shown, table, data in sources:
         profiles = data.get("profile", {})
         if not isinstance(profiles, dict) or not all(isinstance(value, dict) for value in profiles.values()):
-            raise ConfigError(f"{shown}: profile must hold tables, for example [profile.prod]", param="profile")
+            raise ConfigError(f"{shown}: profile must contain tables, for example [profile.prod]", param="profile")
         known.update(profiles)
         for each, values in profiles.items():
             layer = _file_layer(shown, ".".join(filter(None, (table, "profile", each))), values)
@@ -325,7 +325,7 @@ def _files(here: Path, chosen: str | None, profile: str | None) -> list[_Layer]:
                 found = True
         layers.append(_file_layer(shown, table, {k: v for k, v in data.items() if k != "profile"}))
     if profile is not None and not found:
-        have = f"there are: {', '.join(sorted(known))}" if known else "no file has any profile"
+        have = f"available profiles: {', '.join(sorted(known))}" if known else "no profiles are defined"
         near = difflib.get_close_matches(profile, sorted(known), 1)
         raise ConfigError(
             f"no profile {profile!r}; {have}",
@@ -354,7 +354,7 @@ def _toml(path: Path, shown: str) -> dict[str, Any]:
         raise ConfigError(f"{shown} is not UTF-8", param="config", hint="save it again as UTF-8") from None
     except FileNotFoundError:
         if path.is_symlink():
-            raise ConfigError(f"{shown} is a link to a file that is not there", param="config") from None
+            raise ConfigError(f"{shown} is a link to a file that does not exist", param="config") from None
         raise ConfigError(f"there is no configuration file {shown}", param="config") from None
     except OSError as exc:
         raise ConfigError(f"{shown} cannot be read: {exc.strerror}", param="config") from None

@@ -33,7 +33,7 @@ class Role(enum.IntEnum):
         """Return the role with this name, or raise :class:`~redrive.errors.InvalidInput`."""
         known = {role.label: role for role in cls}
         if word not in known:
-            raise InvalidInput(f"a role is one of: {', '.join(known)}", param="role")
+            raise InvalidInput(f"role must be one of: {', '.join(known)}", param="role")
         return known[word]
 
     @property
@@ -127,13 +127,14 @@ def permit(actor: str, least: Role, doing: str, *tenants: str | None, event_type
     """
     role = role_of(actor)
     if role < least:
-        raise Forbidden(f"{role.person} cannot {doing}", param="actor", hint=f"it takes the role {least.label}")
+        raise Forbidden(f"{role.person} cannot {doing}", param="actor", hint=f"this requires the {least.label} role")
     own = tenants_of(actor)
     if own is not None and not own.issuperset(tenants):
-        raise Forbidden(f"{actor} may only {doing} of {', '.join(sorted(own))}", param="tenant")
+        raise Forbidden(f"{actor} may only {doing} for these tenants: {', '.join(sorted(own))}", param="tenant")
     if tenants and isinstance(actor, Actor) and not actor.may_publish(event_type):
         raise Forbidden(
-            f"{actor} may only touch events: {', '.join(sorted(actor.event_types or ()))}", param="event_type"
+            f"{actor} may only access these event types: {', '.join(sorted(actor.event_types or ()))}",
+            param="event_type",
         )
 
 

@@ -68,19 +68,17 @@ class BreakerRules:
 
     def __post_init__(self) -> None:
         if not 0 < self.share <= 1:
-            raise InvalidInput("a breaker's share is above 0 and at most 1", param="share")
+            raise InvalidInput("breaker share must be above 0 and at most 1", param="share")
         if not 1 <= self.volume <= 1_000_000:
-            raise InvalidInput("a breaker's volume is 1 to 1,000,000", param="volume")
+            raise InvalidInput("breaker volume must be 1 to 1,000,000", param="volume")
         if not 5 * SECOND <= self.window_us <= HOUR:
-            raise InvalidInput("a breaker's window is 5 s to 1 h", param="window")
+            raise InvalidInput("breaker window must be 5 s to 1 h", param="window")
         if not 1 <= self.open_us <= self.open_most_us <= DAY:
-            raise InvalidInput(
-                "a breaker is open for at most a day, and open_at_most is the longer time", param="open_for"
-            )
+            raise InvalidInput("breaker durations must satisfy 0 < open_for <= open_at_most <= 1 day", param="open_for")
         if self.disable_us is not None and self.disable_us <= 0:
-            raise InvalidInput("a breaker disables after some time, or never", param="disable_after")
+            raise InvalidInput('breaker disable_after must be a positive duration or "never"', param="disable_after")
         if not SECOND <= self.probe_us <= DAY:
-            raise InvalidInput("a disabled destination is tried every second to every day", param="probe_every")
+            raise InvalidInput("breaker probe_every must be 1 s to 1 day", param="probe_every")
 
     def window_start(self, now: int, longest_us: int) -> int:
         """Return the start of the measurement window. Slow attempts extend it, because timeouts arrive in waves."""

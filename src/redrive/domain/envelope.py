@@ -66,7 +66,7 @@ class Decoders:
         self._by_version = dict(by_version) if by_version is not None else {CURRENT: decode_json}
         for version in self._by_version:
             if isinstance(version, bool) or not isinstance(version, int) or not 1 <= version <= 32767:
-                raise ConfigError("an envelope version is an integer from 1 to 32767", param="decoders")
+                raise ConfigError("an envelope version must be an integer from 1 to 32767", param="decoders")
 
     @property
     def versions(self) -> frozenset[int]:

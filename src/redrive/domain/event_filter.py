@@ -44,7 +44,7 @@ class EventFilter:
                 raise InvalidInput("a wildcard must be a whole segment of an event filter", param=param)
             if segment != "*" and not SEGMENT.fullmatch(segment):
                 raise InvalidInput(
-                    "an event filter is an event type in which whole segments may be *",
+                    "an event filter must be an event type, optionally with * in place of whole segments",
                     param=param,
                     hint="for example order.*, order.** or *",
                 )

@@ -98,9 +98,13 @@ class Rate:
 
     def __post_init__(self) -> None:
         if not 1 <= self.tokens <= MAX_TOKENS:
-            raise InvalidInput(f"a rate is 1 to {MAX_TOKENS:,} attempts in some time", param="rate", hint="as in 10/s")
+            raise InvalidInput(
+                f"a rate must allow 1 to {MAX_TOKENS:,} attempts per period", param="rate", hint="for example 10/s"
+            )
         if not 1000 <= self.per_us <= 31 * 86_400_000_000:
-            raise InvalidInput("a rate's time is 1 ms to 31 days", param="rate", hint="as in 10/s or 500/h")
+            raise InvalidInput(
+                "the period of a rate must be 1 ms to 31 days", param="rate", hint="for example 10/s or 500/h"
+            )
 
     @property
     def interval_ns(self) -> int:
@@ -126,7 +130,7 @@ class Rate:
         """Parse ``5/s``, ``100/min``, ``500/h``, ``10000/d`` or ``30/10s``. Raises :class:`InvalidInput`."""
         found = _RATE.fullmatch(text.strip()) if isinstance(text, str) else None
         if found is None:
-            raise InvalidInput("not a rate", param="rate", hint="as in 5/s, 100/min, 500/h or 30/10s")
+            raise InvalidInput("not a rate", param="rate", hint="for example 5/s, 100/min, 500/h or 30/10s")
         span = found[2] if found[2][0].isdigit() else "1" + found[2]
         return cls(int(found[1].replace("_", "")), duration_us(span.replace("min", "m"), "rate"))
 
@@ -157,18 +161,20 @@ class Limit:
 
     def __post_init__(self) -> None:
         if self.burst is not None and self.rate is None:
-            raise InvalidInput("a burst belongs to a rate", param="burst", hint="give a rate as well")
+            raise InvalidInput("burst requires a rate", param="burst", hint="set a rate, or remove burst")
         for name, most in (("burst", MAX_TOKENS), ("concurrency", MAX_CONCURRENCY), ("max_waiting", 10**9)):
             value = getattr(self, name)
             if value is not None and (isinstance(value, bool) or not 1 <= value <= most):
-                hint = "to let nothing through, pause it" if name == "concurrency" else None
+                hint = "to stop all attempts, use a pause instead" if name == "concurrency" else None
                 raise InvalidInput(f"{name} must be 1 to {most:,}", param=name, hint=hint)
         if self.rate is not None and (self.burst or 1) * self.rate.interval_ns > FULL_WITHIN_US * 1000:
-            hint = "give a smaller burst, or a higher rate"
-            raise InvalidInput("so large a burst is full again after more than a year", param="burst", hint=hint)
+            hint = "use a smaller burst or a higher rate"
+            raise InvalidInput(
+                "at this rate, the burst would take more than a year to refill", param="burst", hint=hint
+            )
         if self.when_full is not WhenFull.REFUSE and self.max_waiting is None:
-            hint = "give max_waiting as well"
-            raise InvalidInput("when_full is for what is over max_waiting", param="when_full", hint=hint)
+            hint = "set max_waiting, or remove when_full"
+            raise InvalidInput("when_full requires max_waiting", param="when_full", hint=hint)
         if isinstance(self.weight, bool) or not 1 <= self.weight <= MAX_WEIGHT:
             raise InvalidInput(f"weight must be 1 to {MAX_WEIGHT:,}", param="weight")
 

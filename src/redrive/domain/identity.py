@@ -83,7 +83,7 @@ def encode_part(part: KeyPart) -> bytes:
         try:
             return _item(b"s", part.encode("utf-8"))
         except UnicodeEncodeError as exc:
-            raise InvalidInput("a key part holds a lone surrogate, which is not text", param="key") from exc
+            raise InvalidInput("a key part contains a lone surrogate, which is not valid Unicode", param="key") from exc
     if part is None:
         return _item(b"n", b"")
     if isinstance(part, bool):
@@ -158,9 +158,9 @@ def encode_key(key: Key) -> bytes:
             break
     else:
         raise InvalidInput(
-            "a key is missing",
+            "the idempotency key is missing",
             param="key",
-            hint="give the work its natural identity, or say UNIQUE to mint a random one",
+            hint="pass a key such as an order ID, or UNIQUE to skip deduplication",
         )
     try:
         encoded = encode_part(parts)

@@ -27,9 +27,9 @@ def read_key(value: object, param: str) -> KeyPart:
     if value is None or isinstance(value, bool | int | str):
         return value
     raise InvalidInput(
-        "a key is text, a whole number, true, false, null or a list of these",
+        "a key must be a string, an integer, true, false, null or a list of these",
         param=param,
-        hint='a UUID is {"uuid": "..."}, and bytes are {"hex": "..."}',
+        hint='write a UUID as {"uuid": "..."} and bytes as {"hex": "..."}',
     )
 
 

@@ -166,4 +166,4 @@ def confirmed(there: object) -> Outcome | None:
         return CONFIRM_FAILED
     if isinstance(there, int) and there in (0, 1):
         return CONFIRMED if there else None
-    raise TypeError(f"a confirm function answers True, False or None, not {type(there).__name__}")
+    raise TypeError(f"a confirm function must return True, False or None, not {type(there).__name__}")

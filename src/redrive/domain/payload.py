@@ -129,7 +129,7 @@ def _parse(text: str, *, suspicious: bool, unique_keys: bool) -> tuple[object, s
     except _Refused as refused:
         return None, _where(refused)
     except ValueError:
-        return None, "the payload holds an integer of too many digits"
+        return None, "the payload contains an integer with too many digits"
     return value, None
 
 
@@ -148,7 +148,7 @@ def _unique_object(pairs: list[tuple[str, object]]) -> dict[str, object]:
     found = dict(pairs)
     if len(found) != len(pairs):
         _every_object(pairs)  # report invalid values first
-        raise _Refused("an object has a key twice")
+        raise _Refused("an object has a duplicate key")
     return found
 
 
@@ -178,12 +178,12 @@ def _depth(text: str) -> int:
 def _walk(value: object, depth: int) -> None:
     if isinstance(value, str):
         if not value.isascii() and _SURROGATE.search(value):
-            raise _Refused("a lone surrogate is not text")
+            raise _Refused("a lone surrogate is not valid Unicode")
     elif value is None or isinstance(value, bool):
         return
     elif isinstance(value, int):
         if value.bit_length() > _MAX_INT_BITS:
-            raise _Refused("an integer of too many digits")
+            raise _Refused("an integer with too many digits")
     elif isinstance(value, float):
         if not math.isfinite(value):
             raise _Refused("a number that is not finite")

@@ -201,7 +201,7 @@ class Policy:
         except ValueError as exc:
             raise ConfigError("a stored policy is not valid JSON") from exc
         except TypeError as exc:
-            raise ConfigError("a stored policy has fields that this release does not know") from exc
+            raise ConfigError("a stored policy has fields that this version does not support") from exc
 
 
 def _time(value: object, name: str) -> int:
@@ -212,12 +212,12 @@ def _time(value: object, name: str) -> int:
         except InvalidInput as exc:
             raise ConfigError(f"policy {exc.message}", param=name, hint=exc.hint) from None
     if isinstance(value, bool) or not isinstance(value, int):
-        hint = f'as in {name}="5m" or {name}=timedelta(minutes=5)'
+        hint = f'for example {name}="5m" or {name}=timedelta(minutes=5)'
         raise ConfigError(
             f"policy {name} must be text or a timedelta, not {type(value).__name__}", param=name, hint=hint
         )
     if name == "max_age" and not isinstance(value, _Microseconds) and _reads_as_seconds(value):
-        meant = f'write {name}="{value}s" if seconds are meant, or "{value}us"'
+        meant = f'write {name}="{value}s" for seconds, or "{value}us" for microseconds'
         warn(f"policy {name}={value} is {value} microseconds: {meant}", stacklevel=3)
     return value
 

@@ -61,7 +61,9 @@ class RecoveryRules:
         given: dict[str, Any] = {}
         for name, value in raw.items():
             if name not in known:
-                raise ConfigError(f"recovery has no {name!r}; there are: {', '.join(known)}", param="recovery")
+                raise ConfigError(
+                    f"recovery has no setting {name!r}; valid settings: {', '.join(known)}", param="recovery"
+                )
             try:
                 given[name] = _READERS[name](value)
             except (InvalidInput, TypeError, ValueError, KeyError) as exc:
@@ -108,8 +110,8 @@ _READERS: Final[Mapping[str, Any]] = {
 }
 _WANTED: Final = {
     "approve_over": 'a number of deliveries, or "never"',
-    "proof_for": 'causes of death, for example ["permanent"]',
-    "good_for": 'a length of time, for example "2h"',
+    "proof_for": 'a list of dead-letter causes, for example ["permanent"]',
+    "good_for": 'a duration, for example "2h"',
     "operator": 'a table, for example { deliveries = 5000, rate = "10/s" }',
     "approver": 'a table, for example { deliveries = 5000, rate = "10/s" }',
 }

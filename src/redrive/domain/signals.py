@@ -45,7 +45,9 @@ class Retry(Signal):
         self.block = block
         if block and not self.after_us:
             raise InvalidInput(
-                "a destination is blocked for some time", param="after", hint='as in Retry("30s", block=True)'
+                "block=True requires a positive delay in after",
+                param="after",
+                hint='for example Retry("30s", block=True)',
             )
 
     def __str__(self) -> str:

@@ -75,7 +75,7 @@ def check_slug(value: object, param: str, *, max_length: int = MAX_NAME) -> str:
     text = check_label(value, param, max_length=max_length)
     if not _SLUG.fullmatch(text):
         raise InvalidInput(
-            f"{param} may hold ASCII letters, digits and _ . : - only, and begins with a letter, digit or _",
+            f"{param} may contain only ASCII letters, digits and _ . : - and must start with a letter, digit or _",
             param=param,
         )
     return text
@@ -89,7 +89,7 @@ def check_event_type(value: object, param: str = "event_type") -> str:
     text = check_label(value, param)
     if not all(SEGMENT.fullmatch(segment) for segment in text.split(".")):
         raise InvalidInput(
-            f"{param} must be segments of ASCII letters, digits, _ and - joined by full stops",
+            f"{param} must be segments of ASCII letters, digits, _ and - separated by dots",
             param=param,
             hint="for example order.paid",
         )

@@ -71,7 +71,7 @@ def prepare(
     if isinstance(spec.priority, bool) or spec.priority not in (0, 1, 2, 3):
         raise InvalidInput("priority must be 0, 1, 2 or 3", param="priority")
     if spec.delay is not None and spec.at is not None:
-        raise InvalidInput("give delay or at, not both", param="delay")
+        raise InvalidInput("pass either delay or at, not both", param="delay")
     body = canonical_json(spec.payload)
     if len(body) > max_payload_bytes:
         raise PayloadTooLarge(
@@ -134,7 +134,7 @@ def _policy(spec: JobSpec, known: JobHandler | None) -> Policy:
             raise InvalidInput(
                 f"this application does not know the policy of handler {spec.handler!r}",
                 param="policy",
-                hint="pass the policy that this job is to have, for example policy=Policy(); Policy() is the default",
+                hint="pass a retry policy, for example policy=Policy() for the defaults",
             )
         return known.policy
     if not isinstance(policy, Policy):
@@ -149,5 +149,5 @@ def _policy(spec: JobSpec, known: JobHandler | None) -> Policy:
 def _at(at: datetime, clock: Callable[[], int]) -> int:
     due = utc_us(at, "at")
     if due - clock() > TEN_YEARS:
-        raise InvalidInput("at is longer than ten years from now", param="at")
+        raise InvalidInput("at is more than ten years in the future", param="at")
     return due

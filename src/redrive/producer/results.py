@@ -45,10 +45,10 @@ def jobs_of(items: Sequence[NewDelivery], results: Sequence[Enqueued]) -> list[J
     if conflicts:
         first = conflicts[0]
         raise Conflict(
-            f"{len(conflicts)} of {len(items)} keys were enqueued before with another payload, for example "
+            f"{len(conflicts)} of {len(items)} keys were already used with a different payload, for example "
             f"{first.key_text!r} for handler {first.handler!r}",
             param="key",
-            hint="nothing was enqueued; corrected work is new work: give it a new key",
+            hint="nothing was enqueued; use a new key for a changed payload",
         )
     _check_room(results, "enqueued")
     return [Job(identity.to_text("dlv", result.delivery_id), result.decided is Decided.CREATED) for result in results]
@@ -59,9 +59,9 @@ def publications_of(events: Sequence[NewEvent], results: Sequence[Published]) ->
     for result, event in zip(results, events, strict=True):
         if result.decided is Decided.CONFLICT:
             raise Conflict(
-                f"event {event.event_key!r} was published before with another type or payload",
+                f"event {event.event_key!r} was already published with a different type or payload",
                 param="event_id",
-                hint="nothing was published; a corrected payload is a new event: give it a new event ID",
+                hint="nothing was published; use a new event ID for a changed event",
             )
     _check_room(results, "published")
     return [

@@ -76,9 +76,9 @@ class Inbox:
         self._keep_s = None if keep is None else duration_us(keep, "keep") // 1_000_000
         if self._keep_s is not None and self._keep_s < 2 * TOLERANCE_S:
             raise InvalidInput(
-                f"keep must be at least {2 * TOLERANCE_S} s: a signature is good for as long",
+                f"keep must be at least {2 * TOLERANCE_S} s, the time for which a signature is valid",
                 param="keep",
-                hint="the default outlasts redrive's retries, and replays months later",
+                hint="the default of 365 days covers redrive's retries and later replays",
             )
         self._clock = clock
         self._added = itertools.count()
@@ -107,7 +107,9 @@ class Inbox:
         # Message IDs cannot contain a dot, so "source.id" is unambiguous.
         if not isinstance(message_id, str) or not 1 <= len(message_id) <= MAX_ID or "." in message_id:
             raise InvalidInput(
-                "this is no message's ID", param="message_id", hint="pass the id of what verify returned"
+                f"message_id must be a string of 1 to {MAX_ID} characters without dots",
+                param="message_id",
+                hint="pass the id of the message returned by verify()",
             )
         vendor, execute = _opened(connection)
         now = int(self._clock())
@@ -134,7 +136,7 @@ class Inbox:
         """Create the table unless it exists. Not needed where it is created with your own ``metadata``."""
         if _is_django(connection):
             raise InvalidInput(
-                "Django creates the inbox's table itself",
+                "in Django, the inbox table is created by a migration",
                 param="connection",
                 hint='add "redrive.receiver.django" to INSTALLED_APPS, and run `manage.py migrate`',
             )
@@ -216,7 +218,7 @@ def _sqlalchemy(connection: Any) -> Any:
         else postgres_autocommits(driver.dbapi_connection)
     )
     if alone:
-        raise no_transaction("use a transactional connection: the ID would be kept though the effect is lost")
+        raise no_transaction("use a transactional connection; autocommit would record the ID even if processing fails")
     return connection
 
 

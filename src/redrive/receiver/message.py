@@ -152,7 +152,7 @@ def _mismatch(
     """Build an error that explains the most likely cause of a signature mismatch."""
     length = headers.get("content-length", "")
     if _LENGTH.fullmatch(length) and int(length) != len(body):
-        said = f"the body has {len(body)} bytes, and {int(length)} were sent: it is not the one that was signed"
+        said = f"the body was altered: it has {len(body)} bytes, but Content-Length is {int(length)}"
         return SignatureInvalid("no_match", said, hint=_RAW_BODY)
     by_key = "v1a" if endpoint_id is None else "v2a"
     verified = {"v1" if key.startswith(HMAC_PREFIX) else by_key for key in keys}
@@ -163,5 +163,5 @@ def _mismatch(
         )
         hint = "a whsec_ secret verifies v1; a whpk_ key verifies v2a with endpoint_id, and v1a without"
         return SignatureInvalid("no_match", said, hint=hint)
-    said = "no signature matches: the secret is not the sender's, or the body is not as it was sent"
+    said = "no signature matches: the secret is wrong or the body was altered"
     return SignatureInvalid("no_match", said, hint=_RAW_BODY)

@@ -147,7 +147,11 @@ class Destinations:
             row = self._named(tx, tenant, name)
             permit(actor, Role.OPERATOR, "change destinations", row.tenant)
             if current is not None and load(tx, row).settings != current:
-                raise Conflict(f"destination {row.name} was changed meanwhile", param="name", hint="look at it again")
+                raise Conflict(
+                    f"destination {row.name} has changed since you loaded it",
+                    param="name",
+                    hint="reload the destination and try again",
+                )
             was, told = _differences(tx, row, settings)
             new = row._replace(scope=settings.scope, url=settings.url, settings=settings.to_json(), updated_at=now)
             registry.update(tx, new, settings.event_types, settings.policy)
@@ -305,7 +309,7 @@ class Destinations:
                 "destination %s (%s) %s; disabled; %d %s held",
                 destination_id,
                 name,
-                f"answered {why}" if why == GONE else why,
+                f"returned {why}" if why == GONE else why,
                 held,
                 "delivery" if held == 1 else "deliveries",
             )
@@ -412,7 +416,7 @@ class Destinations:
         def operation(tx: Tx, now: int) -> None:
             before = dict(registry.schemas(tx)).get(event_type)
             if current is not ... and (None if before is None else json.loads(before)) != current:
-                raise Conflict(f"the schema of {event_type} was changed meanwhile", param="schema")
+                raise Conflict(f"the schema of {event_type} has changed since you loaded it", param="schema")
             registry.set_schema(tx, event_type, text, now)
             append_audit(tx, now, actor, "event_type.schema", event_type, reason, before, text)
 

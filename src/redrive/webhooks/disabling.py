@@ -83,9 +83,9 @@ class Disabling:
             if stop.is_set():
                 return
             if not row.announced:
-                self._see_to(self._tell, row, "told")
+                self._see_to(self._tell, row, "announced")
             if row.probe_at <= now:
-                self._see_to(self._try, row, "tried")
+                self._see_to(self._try, row, "probed")
 
     def _overdue(self, tx: Tx, destination_id: str | None = None) -> list[Row]:
         """Return (destination ID, time its breaker opened) for the destinations to disable.
@@ -145,10 +145,12 @@ class Disabling:
             return int(seq)
 
         if self._ledger.transact_sync(operation) is not None:
-            _log.info("destination %s is disabled: one held delivery tries it", row.destination_id)
+            _log.info("destination %s is disabled: sending one held delivery as a probe", row.destination_id)
 
     def tried(self, destination_id: str, seq: int, *, delivered: bool) -> None:
         """Record a probe's result. On success, enable the destination and release its held deliveries."""
         released = self._destinations.tried(destination_id, seq, delivered=delivered)
         if released is not None:
-            _log.warning("destination %s works again: enabled, %d released", destination_id, released)
+            _log.warning(
+                "destination %s has recovered and is enabled; deliveries released: %d", destination_id, released
+            )

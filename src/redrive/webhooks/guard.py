@@ -214,7 +214,7 @@ class AddressPolicy:
         if target.port not in self.allowed_ports and not (
             self.allow_http and target.scheme == "http" and target.port == 80
         ):
-            raise _forbidden(f"port {target.port} is not allowed", "an operator may add it to allowed_ports")
+            raise _forbidden(f"port {target.port} is not allowed", "add the port to the allowed_ports setting")
         host = target.host
         if target.is_literal:
             reason = self.judge(host)
@@ -227,8 +227,8 @@ class AddressPolicy:
             reason = None
         if reason is not None:
             raise _forbidden(
-                f"the address guard refuses {host} ({reason})",
-                "an operator may allow private networks with allowed_private",
+                f"SSRF protection blocks {host} ({reason})",
+                "to allow a private network, add it to the allowed_private setting",
             )
 
 

@@ -118,7 +118,7 @@ class WebhookHandler:
             destination = self._catalog.destination(lease.destination)
         except InvalidInput as exc:
             # Stored by a newer version. Defer to a worker that can read it, without counting an attempt.
-            _log.error("destination %s cannot be used by this release: %s", lease.destination, exc)
+            _log.error("destination %s cannot be used by this version of redrive: %s", lease.destination, exc)
             return _UNREADABLE
         if destination is None:
             return _NO_DESTINATION
@@ -138,7 +138,7 @@ class WebhookHandler:
             return _UNDECODABLE
         where = self._catalog.schemas().check(lease.event_type or "", body)
         if where is not None:
-            _log.info("delivery refused by the schema of %s at %s", lease.event_type, where)
+            _log.info("delivery payload does not match the schema of %s at %s", lease.event_type, where)
             return _PAYLOAD_INVALID
         asked = False
         try:
@@ -184,7 +184,7 @@ class WebhookHandler:
         if isinstance(observation, Failure):
             if observation.fault is Fault.OURS:
                 _log.error(
-                    "destination %s: nothing was sent, by a fault of this host: %s",
+                    "destination %s: nothing was sent because of an error on this host: %s",
                     lease.destination,
                     observation.detail,
                 )
@@ -198,13 +198,13 @@ class WebhookHandler:
             try:
                 await self._on_tried(lease.destination, lease.seq, delivered)
             except Exception:
-                _log.exception("destination %s was tried, and that cannot be recorded", lease.destination)
+                _log.exception("could not record the probe result for destination %s", lease.destination)
         elif outcome.disable_destination:
             try:
                 await self._on_gone(lease.destination)
             except Exception:
                 # Recording the response matters more. The next 410 will disable the destination.
-                _log.exception("destination %s answered 410 Gone and could not be disabled", lease.destination)
+                _log.exception("destination %s returned 410 Gone and could not be disabled", lease.destination)
         return outcome
 
     def request(
@@ -236,7 +236,7 @@ class WebhookHandler:
         """Call the confirm function. Return None if no earlier attempt took effect and the request can be sent."""
         confirm = self._confirms.get(destination.settings.confirm or "")
         if confirm is None:
-            _log.error("destination %s: no confirm function of that name here", lease.destination)
+            _log.error("destination %s: its confirm function is not registered in this worker", lease.destination)
             return OWN_FAULT
         guard.start()
         sent = Sent(

@@ -109,9 +109,9 @@ def check_headers(headers: Mapping[str, str] | Iterable[tuple[str, str]]) -> Hea
         total += len(name) + len(value)
         found.append((str(name), str(value)))
         if len(found) > MAX_HEADERS:
-            raise _refused(f"more than {MAX_HEADERS} headers")
+            raise _refused(f"a destination cannot have more than {MAX_HEADERS} headers")
     if total > MAX_TOTAL:
-        raise _refused(f"the headers are longer than {MAX_TOTAL} characters together")
+        raise _refused(f"the headers are longer than {MAX_TOTAL} characters in total")
     return tuple(found)
 
 
@@ -170,7 +170,7 @@ def _check_name(name: object) -> str:
     if not _TOKEN.fullmatch(name):
         raise _refused("a header name must be letters, digits and ! # $ % & ' * + - . ^ _ ` | ~")
     if is_reserved(name):
-        raise _refused(f"the header {received_name(name)} is written by the sender")
+        raise _refused(f"the header {received_name(name)} is reserved for redrive")
     return lower
 
 
@@ -188,9 +188,9 @@ def _check_value(name: str, value: object) -> None:
         parse_ref(value, "headers")
     elif is_sensitive(name) or looks_like_literal(value):
         raise InvalidInput(
-            f"the header {name} carries a credential, and credentials are references",
+            f"the header {name} carries a credential, so its value must be a secret reference",
             param="headers",
-            hint="give env:NAME or file:/absolute/path as its value",
+            hint="set the value to env:NAME or file:/absolute/path",
         )
 
 

@@ -98,26 +98,28 @@ class OutcomeTable:
 
     def __post_init__(self) -> None:
         if not self.acknowledge:
-            raise InvalidInput("at least one status must acknowledge", param="acknowledge")
+            raise InvalidInput("acknowledge must include at least one status", param="acknowledge")
         for low, high in self.acknowledge:
             _check_status(low, "acknowledge")
             _check_status(high, "acknowledge")
             if low > high:
-                raise InvalidInput("a status range begins after its end", param="acknowledge")
+                raise InvalidInput("a status range must go from low to high", param="acknowledge")
         if self.duplicate_status is not None:
             _check_status(self.duplicate_status, "duplicate_status")
         overrides: dict[int, OutcomeKind] = {}
         for status, kind in self.overrides.items():
             _check_status(status, "overrides")
             if kind not in _OVERRIDES:
-                raise InvalidInput("a status means delivered, retryable, permanent or unknown", param="overrides")
+                raise InvalidInput("an override must be delivered, retryable, permanent or unknown", param="overrides")
             overrides[status] = OutcomeKind(kind)
         if overrides.get(self.duplicate_status or 0, OutcomeKind.DELIVERED) != OutcomeKind.DELIVERED:
-            raise InvalidInput("the duplicate status is overridden by something else", param="overrides")
+            raise InvalidInput(
+                "duplicate_status counts as delivered, but an override gives it another outcome", param="overrides"
+            )
         if not isinstance(self.duplicate_header, str) or not _TOKEN.fullmatch(self.duplicate_header):
-            raise InvalidInput("the duplicate header is not a header name", param="duplicate_header")
+            raise InvalidInput("duplicate_header is not a valid header name", param="duplicate_header")
         if self.certificate not in (OutcomeKind.PERMANENT, OutcomeKind.RETRYABLE):
-            raise InvalidInput("a bad certificate is permanent or retryable", param="certificate")
+            raise InvalidInput("certificate must be permanent or retryable", param="certificate")
         object.__setattr__(self, "overrides", overrides)
         object.__setattr__(self, "certificate", OutcomeKind(self.certificate))
         object.__setattr__(self, "_duplicate_name", self.duplicate_header.lower().encode("ascii"))
@@ -271,7 +273,11 @@ def _span(item: int | str, param: str) -> tuple[int, int]:
         return item, item
     match = _STATUS.fullmatch(item.strip()) if isinstance(item, str) else None
     if match is None:
-        raise InvalidInput("a status is written 204, 200-204 or 2xx", param=param, hint="several are joined by commas")
+        raise InvalidInput(
+            "a status must have the form 204, 200-204 or 2xx",
+            param=param,
+            hint="separate multiple statuses with commas",
+        )
     low, high, hundred = match.groups()
     if hundred is not None:
         return int(hundred) * 100, int(hundred) * 100 + 99
@@ -279,7 +285,7 @@ def _span(item: int | str, param: str) -> tuple[int, int]:
     _check_status(first, param)
     _check_status(last, param)
     if first > last:
-        raise InvalidInput("a status range begins after its end", param=param)
+        raise InvalidInput("a status range must go from low to high", param=param)
     return first, last
 
 
@@ -287,7 +293,7 @@ def _kind(text: str, param: str) -> OutcomeKind:
     try:
         return OutcomeKind(text)
     except ValueError:
-        raise InvalidInput("an outcome is delivered, retryable, permanent or unknown", param=param) from None
+        raise InvalidInput("the outcome must be delivered, retryable, permanent or unknown", param=param) from None
 
 
 # --- excerpts ---------------------------------------------------------------------------------------

@@ -35,4 +35,7 @@ def permit_settings(actor: str, old: DestinationSettings, new: DestinationSettin
         if getattr(new, name) != getattr(old, name):
             raise Forbidden(f"only an admin of all tenants may set {name}", param=name)
     if new.url != old.url and any(getattr(old, name) for name in _SENT):
-        raise Forbidden("only an admin of all tenants may send its credentials elsewhere", param="url")
+        raise Forbidden(
+            "only an admin of all tenants may change the URL of a destination with custom headers or credentials",
+            param="url",
+        )

@@ -105,7 +105,7 @@ def send(ledger: Ledger, guard: AddressPolicy, destination: Destination) -> Trie
     assert compiled is not None
     if compiled.forbidden:
         destination.settings.target(guard)
-        raise ForbiddenAddress("the address guard refuses this destination", param="url")
+        raise ForbiddenAddress("SSRF protection blocks this destination", param="url")
     return asyncio.run(_exchange(catalog, destination, compiled))
 
 
@@ -157,5 +157,5 @@ def _lease(destination: Destination, body: bytes) -> Lease:
 
 
 def _body() -> bytes:
-    data = {"message": "A test event, sent by a person. It stands for nothing that happened."}
+    data = {"message": "This is a test event from redrive. No action is required."}
     return json.dumps({"type": EVENT_TYPE, "timestamp": iso(time.time_ns() // 1000), "data": data}).encode()

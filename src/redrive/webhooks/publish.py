@@ -65,7 +65,9 @@ def prepare(event: Event, max_payload_bytes: int) -> NewEvent:
         )
     key: Key = secrets.token_bytes(16) if event.event_id is UNIQUE else event.event_id
     if key is None:
-        raise InvalidInput("an event ID is missing", param="event_id", hint="give the event's own ID, or say UNIQUE")
+        raise InvalidInput(
+            "event_id is required", param="event_id", hint="pass the event's ID, or UNIQUE to skip deduplication"
+        )
     try:
         event_id = identity.event_id(event.tenant, key)
     except InvalidInput as exc:
@@ -103,7 +105,9 @@ def encode_body(payload: Any, *, is_json: bool) -> bytes:
         try:
             body = payload.encode()
         except UnicodeEncodeError:
-            raise InvalidInput("the payload holds a lone surrogate, which is not text", param="payload") from None
+            raise InvalidInput(
+                "the payload contains a lone surrogate, which is not valid Unicode", param="payload"
+            ) from None
     else:
         return canonical_json(payload)
     if is_json:
@@ -120,7 +124,7 @@ def is_json_type(text: object) -> bool:
         or not all(32 <= ord(c) < 127 for c in text)
         or "/" not in text
     ):
-        raise InvalidInput("the content type is not one", param="content_type")
+        raise InvalidInput("the content type must be a media type such as application/json", param="content_type")
     media = text.partition(";")[0].strip().lower()
     return media == _JSON[0] or media.endswith(_JSON[1])
 

@@ -57,8 +57,8 @@ class Schema:
             self._known = frozenset(_names(resource, registry))
         except Unresolvable:
             _refuse(
-                "the schema refers to something outside itself or not there",
-                "put what it needs under $defs: nothing is fetched",
+                "the schema has an external or unresolvable reference",
+                "put referenced schemas under $defs; remote schemas are never fetched",
             )
         except re.error:
             _refuse("a pattern of the schema is not a regular expression")
@@ -69,9 +69,9 @@ class Schema:
             try:
                 self._validator.is_valid(probe)
             except Unresolvable:
-                _refuse("the schema refers to something outside itself or not there")
+                _refuse("the schema has an external or unresolvable reference")
             except _UNCHECKABLE:
-                _refuse("the schema recurses without end")
+                _refuse("the schema recurses infinitely")
 
     def check(self, body: bytes) -> str | None:
         """Return None if the payload is valid, otherwise the location of the error."""
@@ -120,7 +120,7 @@ def _load(schema: Mapping[str, Any] | bool | str | bytes) -> Mapping[str, Any] |
     except PayloadInvalid as exc:
         _refuse(exc.message.replace("the payload", "the schema", 1))
     if not isinstance(value, (dict, bool)):
-        _refuse("a schema is an object or a boolean")
+        _refuse("a schema must be an object or a boolean")
     return value
 
 

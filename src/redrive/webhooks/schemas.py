@@ -55,5 +55,5 @@ class Schemas:
             where = self.check(event.event_type, event.payload)
             if where is not None:
                 raise PayloadInvalid(
-                    f"the payload is not what the schema of {event.event_type} allows, at {where}", param="payload"
+                    f"the payload does not match the schema of {event.event_type}, at {where}", param="payload"
                 )

@@ -29,7 +29,7 @@ _ENV_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,127}")
 _LITERAL = re.compile(r"whs(?:ec|k)_|-----BEGIN|^(?:bearer|basic) +[A-Za-z0-9._~+/=-]{16,}", re.IGNORECASE)
 _UNPRINTABLE = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 _MAX_CACHED = 4096
-_HINT = "give a reference: env:NAME or file:/absolute/path"
+_HINT = "use a reference: env:NAME or file:/absolute/path"
 
 
 class SecretUnavailable(RedriveError):
@@ -69,7 +69,7 @@ class Secret:
         return "***"
 
     def __reduce_ex__(self, protocol: object) -> NoReturn:
-        raise TypeError("a secret is not pickled or copied")
+        raise TypeError("a secret cannot be pickled or copied")
 
 
 def looks_like_ref(text: str) -> bool:
@@ -96,14 +96,16 @@ def parse_ref(text: str, param: str = "secret") -> SecretRef:
     if kind == "env":
         if not _ENV_NAME.fullmatch(name):
             raise InvalidInput(
-                "env: takes the name of an environment variable: letters, digits and _",
+                "env: must be followed by an environment variable name (letters, digits and _)",
                 param=param,
                 hint=_HINT,
             )
         return SecretRef("env", name)
     if kind == "file":
         if not name.startswith("/") or len(name) > 1024 or _UNPRINTABLE.search(name):
-            raise InvalidInput("file: takes an absolute path without control characters", param=param, hint=_HINT)
+            raise InvalidInput(
+                "file: must be followed by an absolute path without control characters", param=param, hint=_HINT
+            )
         return SecretRef("file", name)
     raise InvalidInput("not a secret reference", param=param, hint=_HINT)
 

@@ -101,7 +101,7 @@ class DestinationSettings:
     def __post_init__(self) -> None:
         parse_url(self.url)
         if len(self.event_types) > MAX_FILTERS:
-            raise InvalidInput(f"a destination takes at most {MAX_FILTERS} event types", param="event_types")
+            raise InvalidInput(f"a destination can have at most {MAX_FILTERS} event types", param="event_types")
         for text in self.event_types:
             EventFilter.parse(text)
         if self.scope is not None:
@@ -110,7 +110,7 @@ class DestinationSettings:
             check_label(self.credential_scope, "credential_scope")
         object.__setattr__(self, "headers", check_headers(self.headers))
         if len(self.secrets) > MAX_SECRETS:
-            raise InvalidInput(f"a destination takes at most {MAX_SECRETS} secrets", param="secrets")
+            raise InvalidInput(f"a destination can have at most {MAX_SECRETS} secrets", param="secrets")
         for secret in self.secrets:
             parse_ref(secret.ref, "secrets")
         self.table()
@@ -118,7 +118,7 @@ class DestinationSettings:
             raise InvalidInput(
                 "unknown = confirm needs the name of a confirm function",
                 param="confirm",
-                hint='register one with @app.confirm("name") and name it here',
+                hint='register one with @app.confirm("name") and set confirm to that name',
             )
         if self.confirm is not None:
             check_slug(self.confirm, "confirm")
@@ -186,7 +186,7 @@ class DestinationSettings:
         known = {f.name for f in fields(cls)}
         unknown = sorted(set(data) - known)
         if unknown:
-            raise InvalidInput(f"a stored destination has settings this release does not know: {unknown}")
+            raise InvalidInput(f"a stored destination has settings that this version does not support: {unknown}")
         data["policy"] = Policy.from_spec(json.dumps(data["policy"]))
         data["timeouts"] = Timeouts(**data["timeouts"])
         # Older versions allowed names that some receivers confuse with reserved headers, such as Webhook_Id.

@@ -43,7 +43,7 @@ _ID = re.compile(r"[!-\-/-~]{1,255}")  # visible ASCII without the full stop
 _DIGITS = re.compile(r"[0-9]{1,12}")
 _PREFIXED = tuple(prefix.encode() for prefix in (HMAC_PREFIX, PRIVATE_PREFIX, PUBLIC_PREFIX))
 HEADERS = ("webhook-id", "webhook-timestamp", "webhook-signature")
-_CLOCK = "a request that was sent just now means that a clock is wrong, the sender's or this host's"
+_CLOCK = "if the request was just sent, check the clocks of the sender and this host"
 
 Reason = Literal[
     "missing_header",
@@ -88,7 +88,7 @@ class Signer:
 
     def __init__(self, newest_first: Sequence[Secret | str], endpoint_id: str | None = None) -> None:
         if not 1 <= len(newest_first) <= MAX_SECRETS:
-            raise InvalidInput(f"a signer takes 1 to {MAX_SECRETS} secrets", param="secret")
+            raise InvalidInput(f"a signer requires 1 to {MAX_SECRETS} secrets", param="secret")
         endpoint = None if endpoint_id is None else _endpoint(endpoint_id)
         self._signs = [_signature_maker(_text(secret), endpoint) for secret in newest_first]
 
@@ -100,11 +100,11 @@ class Signer:
         """
         # Check the exact type: bool is a subclass of int, and converting a datetime depends on its time zone.
         if type(timestamp) is not int or not 0 <= timestamp <= _MAX_TIMESTAMP:
-            raise InvalidInput("a timestamp is Unix time in whole seconds", param="timestamp")
+            raise InvalidInput("the timestamp must be Unix time in whole seconds", param="timestamp")
         if type(webhook_id) is not str or not _ID.fullmatch(webhook_id):
-            raise InvalidInput("a webhook ID is visible ASCII without a full stop", param="webhook_id")
+            raise InvalidInput("a webhook ID must be visible ASCII without dots", param="webhook_id")
         if type(body) is not bytes:
-            raise InvalidInput("what is signed is bytes, exactly as they are sent", param="body")
+            raise InvalidInput("the body must be bytes, exactly as they are sent", param="body")
         signed = b"%b.%d.%b" % (webhook_id.encode("ascii"), timestamp, body)
         signs = self._signs
         if len(signs) == 1:
@@ -152,15 +152,19 @@ def verify(
         raise SignatureInvalid("missing_header", f"the request has no {missing}")
     # A dot in the ID would let the signed content be split into a different ID, timestamp and body.
     if not _ID.fullmatch(webhook_id):
-        raise SignatureInvalid("malformed_id", "webhook-id is not visible ASCII without a full stop")
+        raise SignatureInvalid("malformed_id", "webhook-id must be visible ASCII without dots")
     if not _DIGITS.fullmatch(timestamp):
         raise SignatureInvalid("malformed_timestamp", "webhook-timestamp is not Unix time in seconds")
     # The comparisons are negated so that a NaN time is rejected.
     age = now - int(timestamp)
     if not age <= tolerance_s:
-        raise SignatureInvalid("too_old", f"webhook-timestamp is {age:.0f} s old, over {tolerance_s} s", hint=_CLOCK)
+        raise SignatureInvalid(
+            "too_old", f"webhook-timestamp is {age:.0f} s old; the tolerance is {tolerance_s} s", hint=_CLOCK
+        )
     if not age >= -tolerance_s:
-        raise SignatureInvalid("too_new", f"webhook-timestamp is {-age:.0f} s ahead, over {tolerance_s} s", hint=_CLOCK)
+        raise SignatureInvalid(
+            "too_new", f"webhook-timestamp is {-age:.0f} s ahead; the tolerance is {tolerance_s} s", hint=_CLOCK
+        )
     offered = signature.split(" ")
     if len(offered) > _MAX_SIGNATURES or not signature.isascii():
         raise SignatureInvalid("malformed_signature", "webhook-signature is not a list of signatures")
@@ -197,7 +201,7 @@ def public_key(secret: Secret | str) -> str:
 def _endpoint(endpoint_id: str) -> bytes:
     """Encode an endpoint ID as the prefix of the signed content."""
     if not _ID.fullmatch(endpoint_id):
-        raise InvalidInput("an endpoint ID is visible ASCII without a full stop", param="endpoint_id")
+        raise InvalidInput("an endpoint ID must be visible ASCII without dots", param="endpoint_id")
     return endpoint_id.encode("ascii") + b"."
 
 
@@ -228,7 +232,7 @@ def _signature_maker(text: str, endpoint: bytes | None) -> Callable[[bytes], str
 
         return v1a
     if text.startswith(PUBLIC_PREFIX):
-        _refuse("a whpk_ key is public: it verifies and cannot sign", "use the whsk_ key")
+        _refuse("a whpk_ key is public and cannot sign", "use the whsk_ key")
     return _refuse_unprefixed(text)
 
 
@@ -271,7 +275,7 @@ def _verifier(text: str, endpoint: bytes | None) -> Callable[[bytes, Sequence[st
 def _hmac_key(text: str) -> bytes:
     key = _decode(text.removeprefix(HMAC_PREFIX))
     if not MIN_KEY_BYTES <= len(key) <= MAX_KEY_BYTES:
-        _refuse(f"a whsec_ secret holds {MIN_KEY_BYTES} to {MAX_KEY_BYTES} bytes, this one {len(key)}")
+        _refuse(f"a whsec_ secret must be {MIN_KEY_BYTES} to {MAX_KEY_BYTES} bytes, not {len(key)}")
     return key
 
 
@@ -280,10 +284,10 @@ def _private_key(text: str) -> Ed25519PrivateKey:
 
     raw = _decode(text.removeprefix(PRIVATE_PREFIX))
     if len(raw) not in (32, 64):
-        _refuse(f"a whsk_ key holds 32 bytes, or 64 with its public key; this one {len(raw)}")
+        _refuse(f"a whsk_ key must be 32 bytes (64 with its public key), not {len(raw)}")
     key = Ed25519PrivateKey.from_private_bytes(raw[:32])
     if len(raw) == 64 and key.public_key().public_bytes_raw() != raw[32:]:
-        _refuse("the two halves of the whsk_ key do not belong together")
+        _refuse("the private and public halves of the whsk_ key do not match")
     return key
 
 
@@ -292,7 +296,7 @@ def _public_key(text: str) -> Ed25519PublicKey:
 
     raw = _decode(text.removeprefix(PUBLIC_PREFIX))
     if len(raw) != 32:
-        _refuse(f"a whpk_ key holds 32 bytes, this one {len(raw)}")
+        _refuse(f"a whpk_ key must be 32 bytes, not {len(raw)}")
     return Ed25519PublicKey.from_public_bytes(raw)
 
 
@@ -315,7 +319,7 @@ def _refuse_unprefixed(text: str) -> NoReturn:
     except InvalidInput as error:
         if error.hint is not None:
             raise
-    _refuse("a signing secret begins with whsec_ or whsk_", "put the prefix in front of the base64 text")
+    _refuse("a signing secret must start with whsec_ or whsk_", "put the prefix in front of the base64 text")
 
 
 def _text(secret: Secret | str) -> str:
@@ -323,10 +327,10 @@ def _text(secret: Secret | str) -> str:
         raw = secret.reveal()
         # Check before decoding, because a UnicodeDecodeError would contain the secret.
         if not raw.isascii():
-            _refuse("a signing secret is ASCII text")
+            _refuse("a signing secret must be ASCII text")
         return raw.decode("ascii")
     if not isinstance(secret, str):
-        _refuse(f"a signing secret is text, not {type(secret).__name__}")
+        _refuse(f"a signing secret must be text, not {type(secret).__name__}")
     return secret
 
 

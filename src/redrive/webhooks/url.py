@@ -78,7 +78,7 @@ def parse_url(text: str) -> Target:
     if "\\" in text:
         _refuse("the URL contains a backslash")
     if "#" in text:
-        _refuse("the URL has a fragment", "a fragment is never sent: leave it out")
+        _refuse("the URL has a fragment", "remove the # and everything after it; fragments are never sent")
     match = _SHAPE.fullmatch(text)
     if match is None:
         _refuse("the URL is not of the form https://host/path")
@@ -87,11 +87,13 @@ def parse_url(text: str) -> Target:
         _refuse("the URL's scheme is not http or https")
     authority, path, query = match[2], match[3] or "/", match[4] or ""
     if "@" in authority:
-        _refuse("the URL holds user information", "put credentials in a header that refers to a secret")
+        _refuse(
+            "the URL contains user information (user:password@)", "put credentials in a header that refers to a secret"
+        )
     if not _PATH.fullmatch(path):
-        _refuse("the URL's path holds a character that must be percent-encoded")
+        _refuse("the URL's path contains a character that must be percent-encoded")
     if not _QUERY.fullmatch(query[1:]):
-        _refuse("the URL's query holds a character that must be percent-encoded")
+        _refuse("the URL's query contains a character that must be percent-encoded")
     host, port, is_literal = _authority(authority, DEFAULT_PORTS[scheme])
     shown = f"[{host}]" if ":" in host else host
     if port != DEFAULT_PORTS[scheme]:
@@ -150,7 +152,7 @@ def _authority(authority: str, default_port: int) -> tuple[str, int, bool]:
     if authority.startswith("["):
         host, bracket, rest = authority[1:].partition("]")
         if not bracket or (rest and not rest.startswith(":")):
-            _refuse("the URL's IPv6 address is not closed by a bracket and a port")
+            _refuse("the URL's IPv6 address must end with a bracket, optionally followed by :port")
         return _ipv6(host), _port(rest[1:] if rest else None, default_port), True
     host, colon, port = authority.partition(":")
     number = _port(port if colon else None, default_port)
@@ -192,7 +194,7 @@ def _name(text: str) -> str:
     if not host:
         _refuse("the URL has no host")
     if "%" in host:
-        _refuse("the URL's host holds a percent sign")
+        _refuse("the URL's host contains a percent sign")
     if not host.isascii():
         host = _idna(host)
     if len(host) > 253:
@@ -203,14 +205,14 @@ def _name(text: str) -> str:
         if len(label) > 63:
             _refuse("the URL's host has a label longer than 63 characters")
         if not _LABEL.fullmatch(label):
-            _refuse("the URL's host is not a name: letters, digits, _ and inner hyphens only")
+            _refuse("the URL's host may contain only letters, digits, _ and inner hyphens")
     return host
 
 
 def _idna(host: str) -> str:
     hint = "write the host in its ASCII form (xn--...)"
     if _OTHER_DOTS.search(host) or any(char.isnumeric() and not char.isascii() for char in host):
-        _refuse("the URL's host holds a digit or a full stop that is not ASCII", hint)
+        _refuse("the URL's host contains a digit or dot that is not ASCII", hint)
     try:
         encoded = host.encode("idna")
         same = encoded.decode("idna") == host

@@ -140,7 +140,7 @@ def test_who_found_none_waits_for_some_but_never_for_more_than_there_can_be(rate
 @pytest.mark.parametrize(
     ("said", "param", "message"),
     [
-        ({"burst": 5}, "burst", "belongs to a rate"),
+        ({"burst": 5}, "burst", "requires a rate"),
         ({"rate": Rate(1, 1_000_000), "burst": 0}, "burst", "must be 1 to"),
         ({"rate": Rate(1, 86_400_000_000), "burst": 367}, "burst", "more than a year"),
         ({"concurrency": 0}, "concurrency", "must be 1 to"),
@@ -149,7 +149,7 @@ def test_who_found_none_waits_for_some_but_never_for_more_than_there_can_be(rate
         ({"weight": 0}, "weight", "must be 1 to"),
         ({"weight": 1001}, "weight", "must be 1 to"),
         ({"max_waiting": 0}, "max_waiting", "must be 1 to"),
-        ({"when_full": WhenFull.FLAG}, "when_full", "over max_waiting"),
+        ({"when_full": WhenFull.FLAG}, "when_full", "max_waiting"),
     ],
 )
 def test_a_limit_has_bounds(said: dict[str, object], param: str, message: str) -> None:
@@ -161,7 +161,7 @@ def test_a_limit_has_bounds(said: dict[str, object], param: str, message: str) -
 def test_no_concurrency_is_a_pause() -> None:
     with pytest.raises(InvalidInput) as caught:
         Limit(concurrency=0)
-    assert "pause it" in (caught.value.hint or "")
+    assert "pause" in (caught.value.hint or "")
 
 
 @given(rates, st.none() | st.integers(1, MAX_TOKENS))

@@ -140,7 +140,7 @@ def test_a_confirm_function_says_yes_or_no_as_python_or_sqlite_does(there: objec
 @pytest.mark.promise("unknown-confirm")
 @pytest.mark.parametrize("there", [-1, 2, 200, 1.0, "", "no", (), [1]], ids=repr)
 def test_what_is_true_or_false_by_accident_is_no_answer(there: object) -> None:
-    with pytest.raises(TypeError, match="answers True, False or None"):
+    with pytest.raises(TypeError, match="True, False or None"):
         confirmed(there)
 
 

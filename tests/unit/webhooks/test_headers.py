@@ -130,7 +130,7 @@ def test_every_header_that_the_sender_writes_is_reserved() -> None:
 
 @pytest.mark.parametrize("name", ["webhook-token", "Redrive-Shop", "proxy-x"])
 def test_names_that_a_later_release_may_write_are_refused_in_that_spelling_alone(name: str) -> None:
-    with pytest.raises(InvalidInput, match="written by the sender"):
+    with pytest.raises(InvalidInput, match="reserved"):
         check_headers({name: "env:X"})
     assert check_headers({name.replace("-", "_"): "env:X"})
 

@@ -379,7 +379,7 @@ def test_json_bytes_refused(body: bytes, says: str) -> None:
 def test_repeated_keys_on_request() -> None:
     assert parse_json_bytes(b'{"a":1,"a":2}') == {"a": 2}
     for body in (b'{"a":1,"a":2}', b'[{"b":{"a":1,"\\u0061":2}}]'):
-        with pytest.raises(PayloadInvalid, match="twice"):
+        with pytest.raises(PayloadInvalid, match="duplicate key"):
             parse_json_bytes(body, unique_keys=True)
     assert parse_json_bytes(b'{"a":{"a":1}}', unique_keys=True) == {"a": {"a": 1}}
 

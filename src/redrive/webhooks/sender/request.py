@@ -188,7 +188,9 @@ class Request:
         if self.target not in _known_targets and not _check_target(self.target):
             raise InvalidInput("the request target must be a path of visible ASCII", param="target")
         if self.max_response_head < 64 or self.max_response_body < 0:
-            raise InvalidInput("a response cap is out of range", param="max_response_head")
+            raise InvalidInput(
+                "max_response_head must be at least 64 and max_response_body at least 0", param="max_response_head"
+            )
         has_agent = False
         for name, _ in self.headers:
             if name not in _known_names:
@@ -305,10 +307,10 @@ def received_name(name: str) -> str:
 def _check_name(name: bytes) -> bool:
     """Reject an invalid or reserved header name, and return whether it is User-Agent. Caches valid names."""
     if _TOKEN.fullmatch(name) is None:
-        raise InvalidInput("a header name is not a token", param="headers")
+        raise InvalidInput("a header name is not a valid HTTP token", param="headers")
     received = received_name(name.decode())
     if received.encode() in RESERVED_HEADERS:
-        raise InvalidInput(f"header {received!r} is written by the sender", param="headers")
+        raise InvalidInput(f"header {received!r} is reserved for redrive", param="headers")
     if received == "user-agent":
         return True
     if len(_known_names) < _KNOWN_MAX:

@@ -77,7 +77,7 @@ class SystemResolver:
             if not stale or len(running) >= 2 or self._count >= self._max // 2:
                 return newest
         elif self._count >= self._max:
-            raise ResolverBusy("every look-up thread is taken")
+            raise ResolverBusy("all DNS lookup threads are busy")
         lookup = _Lookup(host, loop.time())
         thread = threading.Thread(target=self._run, args=(loop, lookup, port), name="redrive-resolver", daemon=True)
         thread.start()
