@@ -31,13 +31,13 @@ _DELIVERY: Final = re.compile(r"\bdlv_[0-9a-z]{26}\b")
 _FRAMES: Final = 10
 
 
-_is_read = False
+_context_enabled = False
 """Whether a :class:`JsonFormatter` has been created. Log context is tracked only then."""
 
 
 def begin(lease: Lease) -> None:
     """Set the log context for the current task and for the threads and tasks that inherit its context."""
-    if not _is_read:
+    if not _context_enabled:
         return
     _ATTEMPT.set(
         Attempt(lease.delivery_id, lease.handler, lease.tenant, lease.destination, lease.generation, lease.attempt)
@@ -53,8 +53,8 @@ class JsonFormatter(logging.Formatter):
     """
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        global _is_read
-        _is_read = True
+        global _context_enabled
+        _context_enabled = True
         super().__init__(*args, **kwargs)
 
     def format(self, record: logging.LogRecord) -> str:
@@ -83,10 +83,10 @@ def _message(record: logging.LogRecord) -> str:
     """Format the message, replacing third-party exceptions with their class names since they may quote row data."""
     given = record.args
     if isinstance(given, tuple):
-        given = tuple(_harmless(one) for one in given)
+        given = tuple(_redacted(one) for one in given)
     return str(record.msg) % given if given else str(record.msg)
 
 
-def _harmless(value: object) -> object:
+def _redacted(value: object) -> object:
     foreign = isinstance(value, BaseException) and not isinstance(value, RedriveError)
     return type(value).__qualname__ if foreign else value

@@ -96,7 +96,9 @@ class Tracing:
         links = [trace.Link(caller.get_span_context())] if caller.get_span_context().is_valid else []
         for name, one in made:
             if one.decided is Decided.CREATED:
-                sent = self._begin(one.delivery_id, f"send {name}", _about("send", one.delivery_id), links, begun_ns)
+                sent = self._begin(
+                    one.delivery_id, f"send {name}", _messaging_attributes("send", one.delivery_id), links, begun_ns
+                )
                 caller.add_link(sent.get_span_context())
 
     def replayed(self, replays: Iterable[tuple[bytes, int]]) -> None:
@@ -105,7 +107,7 @@ class Tracing:
 
         for delivery_id, generation in replays:
             first = trace.Link(trace.get_current_span(self._within(delivery_id)).get_span_context())
-            attributes = {**_about("send", delivery_id), "redrive.generation": generation}
+            attributes = {**_messaging_attributes("send", delivery_id), "redrive.generation": generation}
             self._begin(replay_id(delivery_id, generation), "replay", attributes, [first])
 
     async def process(self, lease: Lease, work: Awaitable[Outcome | None]) -> Outcome | None:
@@ -113,7 +115,7 @@ class Tracing:
         from opentelemetry import trace
 
         begins = replay_id(lease.delivery_id, lease.generation) if lease.generation else lease.delivery_id
-        attributes = _about("process", lease.delivery_id)
+        attributes = _messaging_attributes("process", lease.delivery_id)
         attributes |= {
             "messaging.destination.name": lease.handler,
             "redrive.tenant": lease.tenant,
@@ -129,7 +131,7 @@ class Tracing:
         )
         with trace.use_span(span, end_on_exit=True, record_exception=False, set_status_on_exception=False):
             outcome = await work
-            _say(span, outcome)
+            _record_outcome(span, outcome)
             return outcome
 
     def call(self, address: str, port: int) -> Call:
@@ -183,7 +185,7 @@ class Call:
             return
         if outcome.status is not None:
             self._span.set_attribute("http.response.status_code", outcome.status)
-        _say(self._span, outcome)
+        _record_outcome(self._span, outcome)
         self._span.end()
 
 
@@ -213,7 +215,7 @@ def _span_of(identity: bytes) -> int:
     return int.from_bytes(identity[:8]) or 1
 
 
-def _about(operation: str, delivery_id: bytes) -> dict[str, Any]:
+def _messaging_attributes(operation: str, delivery_id: bytes) -> dict[str, Any]:
     return {
         "messaging.system": "redrive",
         "messaging.operation.type": operation,
@@ -222,7 +224,7 @@ def _about(operation: str, delivery_id: bytes) -> dict[str, Any]:
     }
 
 
-def _say(span: Span, outcome: Outcome | None) -> None:
+def _record_outcome(span: Span, outcome: Outcome | None) -> None:
     """Record an outcome in the span's attributes and status."""
     if outcome is None:
         return

@@ -12,7 +12,7 @@ from redrive.errors import InvalidInput
 
 HEARD_US: Final = 2 * SECOND
 """Minimum delay from the first failure to opening. Workers report every 0.5 to 1.5 s, so all have reported by then."""
-_SAY_NOTHING: Final = frozenset(
+_NO_HEALTH_SIGNAL: Final = frozenset(
     {
         Category.HTTP_429,  # handled by throttling the destination
         Category.OWN_FAULT,
@@ -128,7 +128,7 @@ class Move(NamedTuple):
 
 def speaks(outcome: Outcome) -> bool | None:
     """Return True if the outcome indicates a healthy destination, False if unhealthy, or None if neither."""
-    if outcome.category in _SAY_NOTHING:
+    if outcome.category in _NO_HEALTH_SIGNAL:
         return None
     if outcome.category in (Category.TLS, Category.CREDENTIAL_REFUSED):
         return False  # affects every delivery to the destination, even if permanent for this one

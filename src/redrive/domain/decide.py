@@ -78,7 +78,7 @@ def decide(delivery: Standing, outcome: Outcome, policy: Policy, now: int, u: fl
     # Only local faults ever count. A pause, or waiting for a newer worker, may legitimately take a long time.
     own_fault = outcome.kind is OutcomeKind.DEFERRED and outcome.category is Category.OWN_FAULT
     if outcome.kind in UNCHARGED and not (own_fault and delivery.own_faults + 1 >= OWN_FAULTS_PER_ATTEMPT):
-        decision = _given_back(delivery, outcome, min_delay_us)
+        decision = _deferred(delivery, outcome, min_delay_us)
     else:
         decision = _charged(delivery, outcome, policy, u)
     if delivery.cancel_requested:
@@ -88,7 +88,7 @@ def decide(delivery: Standing, outcome: Outcome, policy: Policy, now: int, u: fl
     return decision
 
 
-def _given_back(delivery: Standing, outcome: Outcome, min_delay_us: int) -> Decision:
+def _deferred(delivery: Standing, outcome: Outcome, min_delay_us: int) -> Decision:
     """Reschedule a delivery whose attempt never started, without counting the attempt."""
     disabled = outcome.category is Category.DESTINATION_DISABLED
     doublings = 0

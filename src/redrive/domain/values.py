@@ -22,7 +22,7 @@ MAX_REASON = 4_000
 # C0, DEL and C1 controls, line and paragraph separators, bidirectional overrides and isolates (they make
 # one name look like another in a terminal or a console), surrogates.
 _UNPRINTABLE = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
-_NOT_KEPT = re.compile("[\x00\ud800-\udfff]")
+_UNSTORABLE = re.compile("[\x00\ud800-\udfff]")
 _SLUG = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:-]*")
 SEGMENT = re.compile(r"[A-Za-z0-9_-]+")
 """One segment of an event type."""
@@ -61,7 +61,7 @@ def check_reason(value: object, param: str = "reason") -> str:
         raise InvalidInput(f"a {param} is required", param=param)
     if len(value) > MAX_REASON:
         raise InvalidInput(f"{param} is longer than {MAX_REASON} characters", param=param)
-    if _NOT_KEPT.search(value):
+    if _UNSTORABLE.search(value):
         raise InvalidInput(f"{param} contains NUL or a lone surrogate", param=param)
     return value
 

@@ -18,7 +18,7 @@ from redrive.webhooks.signing import HMAC_PREFIX, TOLERANCE_S, SignatureInvalid,
 DUPLICATE: Final[Mapping[str, str]] = {DUPLICATE_HEADER.title(): "true"}
 """Response header that reports a duplicate message. Send it with the same status as the original response."""
 
-_TAKEN: Final = frozenset((*signing.HEADERS, "content-length", "redrive-event-id", "redrive-event-type"))
+_RELEVANT: Final = frozenset((*signing.HEADERS, "content-length", "redrive-event-id", "redrive-event-type"))
 _LENGTH: Final = re.compile(r"[0-9]{1,15}")
 _RAW_BODY: Final = "pass the raw body; for example request.get_data(), await request.body() or request.body"
 
@@ -75,7 +75,7 @@ def verify(
         InvalidInput: A key or argument of yours is invalid. Respond with 500, so that the sender retries.
     """
     known = [key.strip() if isinstance(key, str) else key for key in _each(keys)]
-    found, raw = _taken(headers), _raw(body)
+    found, raw = _relevant_headers(headers), _raw(body)
     try:
         signing.verify(
             known, found, raw, now=time.time() if now is None else now, tolerance_s=tolerance_s, endpoint_id=endpoint_id
@@ -112,11 +112,11 @@ def _each(keys: Any) -> list[Any]:
     return list(keys) if several else [keys]
 
 
-def _taken(headers: Any) -> dict[str, str]:
+def _relevant_headers(headers: Any) -> dict[str, str]:
     """Extract the relevant headers, keyed by lower-case name."""
     try:
         pairs = [(_name(name), value) for name, value in (headers.items() if hasattr(headers, "items") else headers)]
-        return {name: _text(value) for name, value in pairs if name in _TAKEN}
+        return {name: _text(value) for name, value in pairs if name in _RELEVANT}
     except (TypeError, ValueError):
         raise InvalidInput(
             "headers must be a mapping of names to text, or pairs", param="headers", hint="pass request.headers"

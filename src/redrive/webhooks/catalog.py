@@ -86,7 +86,7 @@ class FanOut:
 
 
 @lru_cache(maxsize=256)
-def _judge_of(policy: AddressPolicy) -> Guard:
+def _address_check(policy: AddressPolicy) -> Guard:
     """Return the same address check for equal policies, so that their endpoints can share connections."""
     return policy.judge
 
@@ -160,7 +160,7 @@ class Compiled:
                 target.scheme,
                 target.host,
                 target.port,
-                _judge_of(self._guard),
+                _address_check(self._guard),
                 settings.tls(),
                 settings.proxy_address(authorization),
                 local_names=bool(self._guard.allowed_private),
@@ -218,7 +218,7 @@ class Catalog:
         self._destinations: dict[str, Compiled | None] = {}
         self._schemas: Schemas | None = None
         self._failure: LedgerError | None = None
-        self._ask_again = 0.0
+        self._retry_at = 0.0
 
     def forget(self) -> None:
         """Force a check for registry changes on the next lookup."""
@@ -276,13 +276,13 @@ class Catalog:
         avoids one wait per webhook and leaves the loop free at least half of the time.
         """
         failure, asked = self._failure, self._clock()
-        if failure is not None and asked < self._ask_again:
+        if failure is not None and asked < self._retry_at:
             raise failure.with_traceback(None)
         try:
             found = self._ledger.read_sync(query)
         except LedgerError as exc:
             failed = self._clock()
-            self._failure, self._ask_again = exc, failed + max(STALE_S, failed - asked)
+            self._failure, self._retry_at = exc, failed + max(STALE_S, failed - asked)
             raise
         self._failure = None
         return found

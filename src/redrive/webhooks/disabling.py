@@ -35,7 +35,7 @@ Publish = Callable[[str, dict[str, Any], list[Any], str], object]
 """Durably publishes an event, once per event ID. Arguments: event type, payload, event ID, tenant."""
 
 
-class _Told(NamedTuple):
+class _DisabledRow(NamedTuple):
     """One row of ``destinations_to_tell``."""
 
     destination_id: str
@@ -79,13 +79,13 @@ class Disabling:
             still = partial(self._overdue, destination_id=destination_id)
             self._destinations.disable_by_itself(destination_id, why, self._probe_us, still, stop)
         rows = self._ledger.peek_sync(lambda tx: tx.rows(sql("destinations_to_tell"), (now, MANY)))
-        for row in map(_Told._make, rows):
+        for row in map(_DisabledRow._make, rows):
             if stop.is_set():
                 return
             if not row.announced:
-                self._see_to(self._tell, row, "announced")
+                self._run_step(self._announce, row, "announced")
             if row.probe_at <= now:
-                self._see_to(self._try, row, "probed")
+                self._run_step(self._probe, row, "probed")
 
     def _overdue(self, tx: Tx, destination_id: str | None = None) -> list[Row]:
         """Return (destination ID, time its breaker opened) for the destinations to disable.
@@ -96,14 +96,14 @@ class Disabling:
             return []
         return tx.rows(sql("breakers_overdue"), (self._after_us, MANY, destination_id))
 
-    def _see_to(self, step: Callable[[_Told], None], row: _Told, what: str) -> None:
+    def _run_step(self, step: Callable[[_DisabledRow], None], row: _DisabledRow, what: str) -> None:
         """Run a step and log any failure, so that the other steps still run. The next pass retries it."""
         try:
             step(row)
         except RedriveError as exc:
             _log.warning("destination %s is disabled and cannot be %s yet: %s", row.destination_id, what, exc)
 
-    def _tell(self, row: _Told) -> None:
+    def _announce(self, row: _DisabledRow) -> None:
         payload = {
             "destination_id": row.destination_id,
             "destination": row.name,
@@ -116,7 +116,7 @@ class Disabling:
         announced = (row.destination_id, row.disabled_at)
         self._ledger.transact_sync(lambda tx, now: tx.run(sql("destination_announced"), announced))
 
-    def _try(self, row: _Told) -> None:
+    def _probe(self, row: _DisabledRow) -> None:
         """Release one held delivery as a probe."""
 
         def operation(tx: Tx, now: int) -> int | None:

@@ -106,7 +106,7 @@ class WebhookHandler:
         self._sender = sender
         self._confirms = confirms
         self._on_gone = on_gone
-        self._on_tried = on_tried or _nobody
+        self._on_tried = on_tried or _ignore_probe
         self._decoders = Decoders({1: decode_opaque})
 
     @property
@@ -124,7 +124,7 @@ class WebhookHandler:
             return _NO_DESTINATION
         tries = False
         if not destination.enabled:
-            destination = self._trying(lease, destination)
+            destination = self._if_probe(lease, destination)
             if destination is None:
                 return _DISABLED
             tries = True
@@ -159,7 +159,7 @@ class WebhookHandler:
         # None means the lease has probably expired. Still try to record the confirm function's result.
         return ruled_out(outcome or OWN_FAULT) if asked else outcome
 
-    def _trying(self, lease: Lease, destination: Compiled) -> Compiled | None:
+    def _if_probe(self, lease: Lease, destination: Compiled) -> Compiled | None:
         """Return the destination if this delivery is its probe or it has just been enabled, otherwise None."""
         if lease.seq != destination.destination.probe_seq:
             self._catalog.forget()  # the cache may predate the choice of probe
@@ -254,7 +254,7 @@ class WebhookHandler:
         return await ask_confirm(partial(confirm, sent), within_s, _log, f"destination {lease.destination}")
 
 
-async def _nobody(destination_id: str, seq: int, delivered: bool) -> None:
+async def _ignore_probe(destination_id: str, seq: int, delivered: bool) -> None:
     """Ignore the probe result."""
 
 

@@ -68,7 +68,7 @@ class Tried:
         }
 
 
-class _Nobodys(LeaseGuard):
+class _NoLease(LeaseGuard):
     """Lease guard for test requests, which have no lease to lose."""
 
     def start(self) -> None:
@@ -117,7 +117,7 @@ async def _exchange(catalog: Catalog, destination: Destination, compiled: Compil
     try:
         handler = WebhookHandler(catalog, sender, {}, gone)
         body = _body()
-        request = handler.request(_lease(destination, body), compiled, body, _Nobodys())
+        request = handler.request(_lease(destination, body), compiled, body, _NoLease())
         begun = time.monotonic()
         observation = await sender.send(request)
         duration_us = int((time.monotonic() - begun) * 1e6)

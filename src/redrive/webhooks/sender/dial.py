@@ -28,7 +28,7 @@ from redrive.webhooks.sender.tls import TlsContexts, key_material_failure, tls_c
 
 MAX_ADDRESSES: Final = 8
 """Maximum number of addresses to try per attempt. The SSRF check still covers all resolved addresses."""
-_OURS = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL, errno.EAGAIN))
+_LOCAL_ERRORS = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL, errno.EAGAIN))
 _LOST = frozenset((errno.ECONNRESET, errno.ECONNABORTED, errno.EPIPE, errno.ENOTCONN))
 _GAI = {getattr(socket, name): name for name in dir(socket) if name.startswith("EAI_")}
 
@@ -66,7 +66,7 @@ class Dialler:
         endpoint = pool.endpoint
         try:
             context = self._context(endpoint)
-            addresses = await self._judged(endpoint, timeouts, total_at)
+            addresses = await self._allowed_addresses(endpoint, timeouts, total_at)
             sock = await self._reach(endpoint, addresses, timeouts, total_at)
             return await self._secure(pools, pool, sock, context, timeouts, total_at)
         except DialFailed as exc:
@@ -84,7 +84,7 @@ class Dialler:
         except ValueError:  # an invalid file path
             raise _failed(Phase.TLS, Fault.OURS, "key_material") from None
 
-    async def _judged(self, endpoint: Endpoint, timeouts: Timeouts, total_at: float) -> list[IPAddress]:
+    async def _allowed_addresses(self, endpoint: Endpoint, timeouts: Timeouts, total_at: float) -> list[IPAddress]:
         """Resolve the host and return its addresses, failing if SSRF protection blocks any of them."""
         literal = literal_address(endpoint.host)
         if literal is not None:
@@ -120,7 +120,7 @@ class Dialler:
             code = _GAI.get(exc.errno or 0, "EAI")
             raise _failed(Phase.DNS, Fault.OURS if ours else Fault.REFUSED, code) from None
         except OSError as exc:
-            fault = Fault.OURS if exc.errno in _OURS else Fault.REFUSED
+            fault = Fault.OURS if exc.errno in _LOCAL_ERRORS else Fault.REFUSED
             raise _failed(Phase.DNS, fault, _errno(exc)) from None
         except RuntimeError:  # no thread could be started
             raise _failed(Phase.DNS, Fault.OURS, "no_thread") from None
@@ -252,12 +252,12 @@ def _secure_fault(exc: OSError | ValueError) -> tuple[Fault, str]:
     if isinstance(exc, TimeoutError):
         return Fault.TIMEOUT, "tls" if exc.errno is None else _errno(exc)
     if isinstance(exc, OSError):
-        return (Fault.OURS if exc.errno in _OURS else Fault.LOST), _errno(exc)
+        return (Fault.OURS if exc.errno in _LOCAL_ERRORS else Fault.LOST), _errno(exc)
     return Fault.REFUSED, "server_name"  # not a valid TLS server name
 
 
 def _connect_fault(exc: OSError) -> Fault:
-    if exc.errno in _OURS:
+    if exc.errno in _LOCAL_ERRORS:
         return Fault.OURS
     if exc.errno in _LOST:
         return Fault.LOST

@@ -156,8 +156,8 @@ class Pools:
             return
         pool = connection.pool
         connection.answered_at = now
-        if not pool.keeps and not self._may_carry_another(connection):
-            if self._waiting and not (pool.waiters and self._is_tried(pool)):
+        if not pool.keeps and not self._may_reuse(connection):
+            if self._waiting and not (pool.waiters and self._has_trial(pool)):
                 connection.close()
             else:
                 connection.deadline = now + (TRIAL_S if self._waiting else self._idle_s)
@@ -194,18 +194,18 @@ class Pools:
         connection.deadline = now + self._idle_s
         pool.idle.append(connection)
 
-    def _may_carry_another(self, connection: Connection) -> bool:
+    def _may_reuse(self, connection: Connection) -> bool:
         """Decide whether to reuse a connection to an endpoint whose keep-alive support is unproven."""
         pool = connection.pool
         if pool.endpoint in self._closers:
             return False
         if connection.served > 1:
             pool.keeps = True
-        elif not self._is_tried(pool):
+        elif not self._has_trial(pool):
             pool.trial = connection
         return pool.keeps or pool.trial is connection
 
-    def _is_tried(self, pool: Pool) -> bool:
+    def _has_trial(self, pool: Pool) -> bool:
         """Return whether the pool has an open trial connection."""
         return pool.endpoint not in self._closers and pool.trial is not None and pool.trial.broken is None
 

@@ -31,7 +31,7 @@ _SLACK: Final = 65_536
 """Bytes that chunk headers, extensions and trailers may use beyond eight times the body cap."""
 
 
-class _Known(NamedTuple):
+class _CachedHead(NamedTuple):
     """A cached response head that arrived in one read together with a body of known length."""
 
     head: bytes
@@ -103,7 +103,7 @@ class Connection(asyncio.Protocol):
         self._poll = select.poll()
         self._poll.register(sock.fileno(), select.POLLIN)
         self._broken: str | None = None
-        self._known: _Known | None = None
+        self._known: _CachedHead | None = None
 
     # -- pool interface --------------------------------------------------------------------------
 
@@ -212,7 +212,7 @@ class Connection(asyncio.Protocol):
         else:
             self.close()
 
-    def _end_known(self, known: _Known, data: bytes) -> None:
+    def _end_known(self, known: _CachedHead, data: bytes) -> None:
         """Complete the request without parsing, because its response head is identical to the cached one.
 
         The total length also matches, so the message ends exactly at the end of ``data``.
@@ -301,7 +301,9 @@ class Connection(asyncio.Protocol):
             reuse = self._keep_alive and not self._extra and self._ends_with_message(data, had_head)
             whole = self._length and self._body_size == self._length  # a 304 may have a length but no body
             if reuse and self._fed == len(data) and whole and not self._interim:
-                self._known = _Known(data[: len(data) - self._body_size], len(data), self._status, tuple(self._headers))
+                self._known = _CachedHead(
+                    data[: len(data) - self._body_size], len(data), self._status, tuple(self._headers)
+                )
             self._end(truncated=False, reuse=reuse and self._is_flushed())
         elif self._extra or self._fed > 8 * request.max_response_body + request.max_response_head + _SLACK:
             self._end(truncated=True, reuse=False)
