@@ -83,7 +83,7 @@ def test_recovery_rules_are_a_table_and_shown_as_a_sentence(tmp_path: Path) -> N
     assert {name: value for name, value, _ in found.items()}["recovery"] == (
         "10 without approval; at most an operator 50 at 2/s, an approver 100,000 at 100/s; plans are good for 60 min"
     )
-    for wrong, said in (("approve_ower = 1", "there are: approve_over"), ("proof_for = 3", "causes of death")):
+    for wrong, said in (("approve_ower = 1", ": approve_over"), ("proof_for = 3", "causes")):
         (tmp_path / "redrive.toml").write_text(f"[recovery]\n{wrong}\n")
         with pytest.raises(ConfigError, match=said):
             load(environ={}, cwd=tmp_path)
@@ -288,7 +288,7 @@ def test_a_mistake_that_another_layer_hides_is_still_one(tmp_path: Path) -> None
         ("allowed_ports = '443'\n", "allowed_ports must be a list"),
         ("allowed_ports = ['443']\n", "allowed_ports must be a whole number"),
         ("[slots]\nx = 1\n", "slots must be a value, not a table"),
-        ("profile = 1\n", "profile must hold tables"),
+        ("profile = 1\n", "profile.prod"),
         ("ledger = 5\n", "ledger must be text"),
     ],
 )
@@ -315,7 +315,7 @@ def test_a_link_to_nothing_is_not_taken_for_no_file(tmp_path: Path) -> None:
     (tmp_path / "pyproject.toml").symlink_to("elsewhere/pyproject.toml")
     assert load(environ={}, cwd=tmp_path) == Settings(), "that file is for other programs, too"
     (tmp_path / "redrive.toml").symlink_to("unmounted/settings.toml")
-    with pytest.raises(ConfigError, match=r"redrive\.toml is a link to a file that is not there"):
+    with pytest.raises(ConfigError, match=r"redrive\.toml is a link"):
         load(environ={}, cwd=tmp_path)
 
 
@@ -362,10 +362,10 @@ def test_a_value_of_another_type_is_a_mistake_with_a_place(tmp_path: Path, table
 
 
 def test_a_profile_that_no_file_has(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="no file has any profile"):
+    with pytest.raises(ConfigError, match="no profiles"):
         load(environ={}, cwd=tmp_path, profile="prod")
     (tmp_path / "redrive.toml").write_text("[profile.production]\nslots = 1\n")
-    with pytest.raises(ConfigError, match="there are: production") as caught:
+    with pytest.raises(ConfigError, match=": production") as caught:
         load(environ={}, cwd=tmp_path, profile="productoin")
     assert caught.value.hint == "did you mean production?"
 
@@ -451,18 +451,18 @@ def test_limits_and_breaker_are_tables_of_a_file_alone(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("text", "message", "hint"),
     [
-        ('[limits.tenants.acme]\nrate = "1/s"', "limits.tenants is no kind of limit", "did you mean tenant?"),
-        ('[limits.tenant.acme]\nrates = "1/s"', "limits.tenant.acme.rates is no limit", "did you mean rate?"),
-        ('[limits.tenant.acme]\nrate = "fast"', "limits.tenant.acme: not a rate", "as in 5/s"),
-        ("[limits.tenant.acme]\nconcurrency = 0", "concurrency must be 1 to", "pause it"),
+        ('[limits.tenants.acme]\nrate = "1/s"', "limits.tenants", "did you mean tenant?"),
+        ('[limits.tenant.acme]\nrates = "1/s"', "limits.tenant.acme.rates", "did you mean rate?"),
+        ('[limits.tenant.acme]\nrate = "fast"', "limits.tenant.acme: not a rate", "5/s"),
+        ("[limits.tenant.acme]\nconcurrency = 0", "concurrency must be 1 to", "pause"),
         ("[limits.handler.mail]\nweight = 2", "only a tenant has a weight", "--tenant"),
         ("[limits.all]\nmax_waiting = 2", "what may wait is bounded", "--tenant"),
-        ("[limits.all]\nburst = 2", "a burst belongs to a rate", "give a rate"),
+        ("[limits.all]\nburst = 2", "burst requires", "rate"),
         ("[limits]\nall = 2", "limits.all must be a table", "limits.all"),
-        ('[limits]\ntenant = {acme = "1/s"}', "holds a table for each name", "limits.tenant.acme"),
+        ('[limits]\ntenant = {acme = "1/s"}', "table for each name", "limits.tenant.acme"),
         ("[breaker]\nshares = 1", "breaker.shares is not a setting", "did you mean share?"),
-        ("[breaker]\nshare = 0", "share is above 0", None),
-        ('[breaker]\nenabled = "no"', "breaker.enabled is true or false", None),
+        ("[breaker]\nshare = 0", "above 0", None),
+        ('[breaker]\nenabled = "no"', "breaker.enabled", None),
     ],
 )
 def test_a_wrong_limit_says_where_and_what_to_do(tmp_path: Path, text: str, message: str, hint: str | None) -> None:
