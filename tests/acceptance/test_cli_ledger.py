@@ -194,7 +194,7 @@ def test_what_cannot_be_reached_is_said_without_the_password(command: str, postg
         ("postgresql://[hunter2", "postgresql://..."),
         ("postgresql://u:hunter2@h:5,[::1]:6,i/d", "postgresql://u@h:5,[::1]:6,i/d"),
         ("postgresql://u:hunter2/d", "postgresql://..."),
-        ("mysql://u:hunter2@h/d", "(not a ledger's URL)"),
+        ("mysql://u:hunter2@h/d", "(invalid ledger URL)"),
         ("sqlite:///a.db", "sqlite:///a.db"),
     ],
 )

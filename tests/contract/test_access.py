@@ -172,7 +172,7 @@ def test_a_redrive_of_others_work_is_not_there(desk: Desk) -> None:
         lambda: releases.start(both.id, actor=ada),
         lambda: releases.halt(both.id, reason="no", actor=ada),
     ):
-        with pytest.raises(NotFound, match="no redrive"):
+        with pytest.raises(NotFound, match="replay rdr_"):
             act()
     plans.reject(both.id, reason="one by one", actor="ben")
     mine = plans.create(Selection(DeadFilter(tenant="acme")), reason="mended", actor=ada)
@@ -209,7 +209,7 @@ def test_who_has_some_event_types_finds_counts_and_brings_back_their_work_alone(
     assert (mine.selected, plans.diff(mine.id, actor=ada).new) == (2, 0)
     rest = plans.create(Selection(), reason="mended")
     assert [view.id for view in plans.list(actor=ada)] == [mine.id]
-    with pytest.raises(NotFound, match="no redrive"):
+    with pytest.raises(NotFound, match="replay rdr_"):
         plans.reject(rest.id, reason="no", actor=ada)
 
 

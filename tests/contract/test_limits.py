@@ -143,12 +143,12 @@ def test_a_cleared_limit_leaves_no_row_and_no_places(line: Line, limits: Limits)
 
 def test_a_limit_that_a_gate_cannot_have_changes_nothing(desk: Desk, limits: Limits) -> None:
     refused: tuple[tuple[Gate, dict[str, Any], str], ...] = (
-        (HANDLER, {"weight": 2}, "only a tenant has a weight"),
-        (DEST, {"weight": 2}, "only a tenant has a weight"),
-        (ALL, {"max_waiting": 5}, "bounded for a tenant"),
-        (Gate(GateKind.CREDENTIAL, "c"), {"max_waiting": 5}, "bounded for a tenant"),
-        (Gate(GateKind.TENANT), {"concurrency": 5}, "needs its name"),
-        (Gate(GateKind.ALL, "x"), {"concurrency": 5}, "needs its name"),
+        (HANDLER, {"weight": 2}, "weight can"),
+        (DEST, {"weight": 2}, "weight can"),
+        (ALL, {"max_waiting": 5}, "queue depth"),
+        (Gate(GateKind.CREDENTIAL, "c"), {"max_waiting": 5}, "queue depth"),
+        (Gate(GateKind.TENANT), {"concurrency": 5}, "invalid name"),
+        (Gate(GateKind.ALL, "x"), {"concurrency": 5}, "invalid name"),
         (Gate(GateKind.TENANT, "a\x00b"), {"concurrency": 5}, "control character"),
         (ACME, {"concurrency": 0}, "must be 1 to"),
         (ACME, {"burst": 5}, "burst requires"),
@@ -212,7 +212,7 @@ def test_the_configuration_holds_where_no_operator_says_otherwise(desk: Desk) ->
     view = at(desk, HANDLER)
     assert (view.concurrency, view.origin) == (3, "configuration"), "what is configured holds again"
     assert audited(desk)[-1] == ("ada@host", "limit.cleared", "handler job", "as it was")
-    with pytest.raises(Conflict, match="the limit on handler job is the configuration's"):
+    with pytest.raises(Conflict, match=r"handler job .*configuration"):
         limits.clear(HANDLER)
 
     limits.set(ACME, weight=2, actor="ada@host")
@@ -259,7 +259,7 @@ def test_an_operator_can_clear_what_another_configuration_left(desk: Desk) -> No
 
 
 def test_a_configured_limit_that_a_gate_cannot_have_leaves_all_as_it_is(desk: Desk) -> None:
-    with pytest.raises(InvalidInput, match="only a tenant has a weight"):
+    with pytest.raises(InvalidInput, match="weight can"):
         Limits(desk.ledger, {ACME: Limit(FIVE), HANDLER: Limit(weight=2)}).apply()
     assert Limits(desk.ledger).list() == []
 

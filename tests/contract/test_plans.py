@@ -194,7 +194,7 @@ def test_a_plan_that_was_never_made_to_its_end_is_nobodys(desk: Desk) -> None:
     desk.pass_time(2 * HOUR)
     view = plans.create(Selection(), reason="mended")
     assert ([one.id for one in plans.list()], plans.list(actor=zac)) == ([view.id], [])
-    with pytest.raises(NotFound, match="no redrive"):
+    with pytest.raises(NotFound, match="replay rdr_"):
         plans.show(abandoned)
     assert not sees_redrive(zac, replace(view, shown={}))
 

@@ -329,7 +329,7 @@ def test_a_step_edited_after_it_was_applied_is_noticed(
     before = dump(postgres, database)
     edited = Migration(ADDING.version, ADDING.name, ADDING.text + "\n-- one more word\n")
     known(monkeypatch, *ALL, edited, LATER)
-    with pytest.raises(LedgerCorrupt, match=rf"migration {ADDING.version} .* another text"):
+    with pytest.raises(LedgerCorrupt, match=rf"migration {ADDING.version} .* checksum"):
         opening.create(database, ENVIRONMENT)
     assert dump(postgres, database) == before
 
@@ -499,7 +499,7 @@ def test_an_old_release_refuses_a_newer_breaking_schema_unchanged(
     known(monkeypatch, *ALL)
     step = CONTRACT.version
     for act in (check, opening.pending, lambda url: opening.create(url, ENVIRONMENT)):
-        with pytest.raises(LedgerVersion, match=f"schema {step}; step {step} is not compatible") as caught:
+        with pytest.raises(LedgerVersion, match=f"schema {step}; migration {step}") as caught:
             act(database)
         assert "upgrade redrive" in str(caught.value.hint)
     assert dump(postgres, database) == before

@@ -119,7 +119,7 @@ def test_a_step_edited_after_it_was_applied_is_noticed(tmp_path: Path, monkeypat
     create(url(tmp_path), ENVIRONMENT)
     known(monkeypatch, Migration(FIRST.version, FIRST.name, FIRST.text + "\n-- one more word\n"), ADDING)
     before = dump(tmp_path)
-    with pytest.raises(LedgerCorrupt, match=r"migration 1 .* another text"):
+    with pytest.raises(LedgerCorrupt, match=r"migration 1 .* checksum"):
         create(url(tmp_path), ENVIRONMENT)
     assert dump(tmp_path) == before
 

@@ -112,7 +112,7 @@ def refuse_newer(breaking: int | None, version: int, where: str) -> None:
     """Raise :class:`LedgerVersion` if ``breaking``, the number of an applied but unknown breaking migration, is set."""
     if breaking is not None:
         raise LedgerVersion(
-            f"ledger {where} has schema {version}; step {breaking} is not compatible with this release",
+            f"ledger {where} has schema {version}; migration {breaking} is not compatible with this release",
             param="ledger",
             hint="upgrade redrive on this host; nothing was changed",
         )
@@ -135,20 +135,20 @@ def check_record(known: Sequence[Migration], recorded: Iterable[Sequence[object]
         step = by_version.get(version)
         if step is not None and step.digest != digest:
             raise LedgerCorrupt(
-                f"ledger {where}: migration {version} ({name}) was applied from another text than this release's",
-                hint="this release's files were changed, or the ledger is of an unreleased version",
+                f"ledger {where}: applied migration {version} ({name}) has a different checksum in this release",
+                hint="either the installed migration files were edited, or an unreleased version migrated the ledger",
             )
 
 
 def check_environment(found: str | None, environment: str, where: str) -> None:
     """Raise :class:`EnvironmentMismatch` unless the ledger belongs to ``environment``."""
     if found is None:
-        raise LedgerCorrupt(f"ledger {where} has lost its own name")
+        raise LedgerCorrupt(f"ledger {where} is missing its environment name")
     if found != environment:
         raise EnvironmentMismatch(
             f"ledger {where} belongs to environment {found!r}, this process is configured for {environment!r}",
             param="environment",
-            hint="nothing was read or changed; check which ledger, or which configuration, is meant",
+            hint="nothing was read or changed; check the ledger URL and the environment setting",
         )
 
 
@@ -160,9 +160,9 @@ def refuse_older(workers: Iterable[RunningWorker], release: str, where: str) -> 
     shown = ", ".join(f"{one.host} (pid {one.pid}, redrive {one.version})" for one in old[:_NAMED])
     more = f" and {len(old) - _NAMED} more" if len(old) > _NAMED else ""
     raise Conflict(
-        f"ledger {where}: not finished, since workers of a release older than {release} are running: {shown}{more}",
+        f"ledger {where}: cannot finish migrating while workers older than {release} are running: {shown}{more}",
         param="finish",
-        hint="stop or upgrade them, then run this again; --force finishes all the same, and stops them",
+        hint="stop or upgrade these workers and try again; --force migrates anyway, which stops them",
     )
 
 
@@ -194,5 +194,5 @@ def literal(value: object) -> str:
         return str(value)
     text = str(value)
     if "\x00" in text or "\\" in text:
-        raise LedgerCorrupt("a migration script cannot hold this name")
+        raise LedgerCorrupt("a name in a migration script cannot contain a backslash or NUL character")
     return "'" + text.replace("'", "''") + "'"

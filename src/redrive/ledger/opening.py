@@ -165,7 +165,7 @@ def where(url: str) -> str:
     if url.startswith(("http://", "https://")):  # a REST API URL
         return f"{url.partition('://')[0]}://{url.partition('://')[2].partition('/')[0].rpartition('@')[2]}"
     if not is_postgres(url):
-        return url if url.startswith("sqlite:") else "(not a ledger's URL)"
+        return url if url.startswith("sqlite:") else "(invalid ledger URL)"
     from redrive.ledger.postgres.connect import PostgresUrl
 
     try:
@@ -247,9 +247,9 @@ def _parsed(url: str) -> PostgresUrl:
     except psycopg.Error:
         # libpq's message would quote the invalid part, which may be the password.
         raise ConfigError(
-            "the ledger URL cannot be used: libpq cannot read it",
+            "the ledger URL cannot be used: libpq cannot parse it",
             param="ledger",
-            hint="percent-encode special characters in it, and give only parameters that libpq knows",
+            hint="percent-encode special characters, and use only parameters that libpq supports",
         ) from None
     return parsed
 

@@ -181,15 +181,18 @@ def view(row: StoredGate, now: int) -> GateView:
 def check(gate: Gate, limit: Limit) -> None:
     """Raise :class:`InvalidInput` if the limit is not valid for this kind of scope."""
     if limit.weight != 1 and gate.kind is not GateKind.TENANT:
-        raise InvalidInput("only a tenant has a weight", param="weight", hint="give --tenant")
+        raise InvalidInput("a weight can be set only for a tenant", param="weight", hint="give --tenant")
     if limit.max_waiting is not None and gate.kind in (GateKind.ALL, GateKind.CREDENTIAL):
         raise InvalidInput(
-            "what may wait is bounded for a tenant, a destination or a handler",
+            "a queue depth limit can be set only for a tenant, a destination or a handler",
             param="max_waiting",
-            hint="give --tenant, --destination or --handler",
+            hint="use --tenant, --destination or --handler",
         )
     if (gate.kind is GateKind.ALL) != (gate.name == ""):
-        raise InvalidInput(f"a limit for {gate.kind.label} needs its name, or none for everything", param="name")
+        raise InvalidInput(
+            f"invalid name for limit scope {gate.kind.label}: a global limit has no name, and all others need one",
+            param="name",
+        )
     if gate.name:
         check_label(gate.name, gate.kind.label)
 
@@ -324,14 +327,14 @@ def clear_limit(
         raise NotFound(
             f"there is no limit on {called(tx, gate)}",
             param="gate",
-            hint="redrive limit list shows those that there are",
+            hint="to see all limits, run: redrive limit list",
         )
     limit = (configured or {}).get(gate)
     if limit is not None and row.origin == CONFIGURATION:
         raise Conflict(
-            f"the limit on {called(tx, gate)} is the configuration's",
+            f"cannot clear the limit on {called(tx, gate)} because it is set in the configuration",
             param="gate",
-            hint="take it out there, or set another over it: redrive limit set",
+            hint="remove it from the configuration, or override it with: redrive limit set",
         )
     origin = OPERATOR if limit is None else CONFIGURATION
     return set_limit(tx, now, gate, limit or Limit(), actor=actor, reason=reason, origin=origin, cleared=True)
@@ -414,7 +417,7 @@ def unblock(tx: Tx, now: int, gate: Gate, *, actor: str, reason: str, closed: bo
     """
     standing = find(tx, now, gate)
     if not tx.run(sql("gate_unblock"), (int(gate.kind), gate.name, now)) and not closed:
-        raise NotFound(f"{called(tx, gate)} is not blocked, and its breaker is not open", param="gate")
+        raise NotFound(f"{called(tx, gate)} is not blocked, and its circuit breaker is not open", param="gate")
     before: dict[str, str | None] = {"breaker": "open"} if closed else {}
     if standing is not None and standing.blocked_until_at is not None:
         before |= {"blocked_until": iso(standing.blocked_until_at), "why": standing.blocked_why}

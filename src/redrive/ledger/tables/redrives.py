@@ -172,7 +172,7 @@ def _check_id(redrive_id: str) -> str:
 
 def missing(redrive_id: str) -> NotFound:
     """Build the error for a replay that does not exist or that the caller may not see."""
-    return NotFound(f"no redrive {redrive_id}", param="id", hint="redrive plan list shows what there is")
+    return NotFound(f"replay {redrive_id} not found", param="id", hint="to see all replays, run: redrive plan list")
 
 
 def _one(views: list[RedriveView], redrive_id: str) -> RedriveView:

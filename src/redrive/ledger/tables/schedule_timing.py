@@ -29,5 +29,5 @@ def time_zone(name: str) -> tzinfo:
         return ZoneInfo(name)
     except (ValueError, OSError, LookupError):  # also covers paths and files that are not zone data
         raise InvalidInput(
-            f"there is no time zone {name!r}", param="timezone", hint="for example Europe/Berlin"
+            f"unknown time zone {name!r}", param="timezone", hint="use an IANA name such as Europe/Berlin"
         ) from None
