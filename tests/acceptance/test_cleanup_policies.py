@@ -388,7 +388,7 @@ def test_how_long_a_sweep_takes_is_said_and_that_its_schedule_leaves_it_too_litt
         shop.add(f"t{number}", 200, 1)
     ok("schedule", "run", "often", "--at", "2026-08-21T02:01Z")
     told = ok("worker", "--burst").err
-    assert "notes:2026-08-21T02:01Z takes longer than its schedule leaves it" in told
+    assert "notes:2026-08-21T02:01Z is expected to overrun" in told
 
 
 @pytest.mark.promise("sweep-forecast")

@@ -145,7 +145,7 @@ def test_a_signal_drains_every_child(folder: Path, running: list[subprocess.Pope
     process.send_signal(signal.SIGINT)
     ran = finished(process)
     assert ran.code == 0
-    assert "SIGINT: 2 workers drain; a second signal kills them" in ran.err
+    assert "SIGINT: draining 2 " in ran.err
     assert not any(map(alive, pids))
     assert counts(folder)["delivered"] == 2
     assert clean(folder)
@@ -179,7 +179,7 @@ def test_a_second_signal_kills_every_child(folder: Path, running: list[subproces
     pids = children(process.pid)
     process.terminate()
     assert process.stderr is not None
-    while "drain; a second signal" not in process.stderr.readline():
+    while "a second signal" not in process.stderr.readline():
         pass
     begun = time.monotonic()
     process.terminate()
@@ -302,7 +302,7 @@ def test_a_child_that_does_not_drain_is_killed_in_the_end(folder: Path, running:
     process.terminate()
     ran = finished(process)
     assert ran.code == 128 + signal.SIGKILL
-    assert "outlived its drain" in ran.out
+    assert "drain timeout" in ran.out
 
 
 @pytest.mark.promise("worker-processes")
@@ -345,7 +345,7 @@ def test_where_no_child_runs_and_none_can_be_started_the_supervisor_ends(
     program.unlink()
     ran = finished(process)
     assert ran.code == 1
-    assert "none could be started" in ran.out
+    assert "in a row" in ran.out
 
 
 def test_the_worst_status_counts(folder: Path, running: list[subprocess.Popen[str]]) -> None:

@@ -17,11 +17,11 @@ from redrive.worker.maintenance import Job, Maintenance
 
 JOBS = {
     "reaping",
-    "reporting figures",
-    "cleaning up pauses and gates",
-    "looking at disabled destinations",
-    "finishing holds and releases",
-    "releasing redrives",
+    "reporting statistics",
+    "cleaning up pauses and limits",
+    "checking disabled destinations",
+    "reconciling held deliveries",
+    "running replays",
     "retention",
     "scheduling",
 }
@@ -65,7 +65,7 @@ def test_no_background_job_ends_on_an_unexpected_exception(
                     lambda: names and all(f"{name} failed (1 in a row): planted" in caplog.text for name in names)
                 )
                 broken.clear()
-                await until(lambda: all(f"{name} works again" in caplog.text for name in names))
+                await until(lambda: all(f"{name} recovered" in caplog.text for name in names))
 
         asyncio.run(main())
     assert set(names) == JOBS

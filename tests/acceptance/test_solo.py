@@ -505,5 +505,5 @@ def test_a_worker_whose_application_cannot_be_found_attempts_alone_what_must_be(
     counts = Counter((v.disposition, v.attempt) for v in app.operations.search(limit=1000).items)
     assert counts == {("delivered", 1): 495, ("delivered", 2): 5}
     (said,) = [record.message for record in caplog.records if "solo_app" in record.message]
-    assert "no child can find the application" in said
+    assert "cannot find the application" in said
     app.close()

@@ -305,7 +305,7 @@ def test_a_worker_cannot_be_begun_in_a_child(monkeypatch: pytest.MonkeyPatch) ->
     solo.check_no_child()
     monkeypatch.setattr(solo, "_child", type(solo._child)())
     solo.be_a_child()
-    with pytest.raises(ConfigError, match="importing the application begins a worker"):
+    with pytest.raises(ConfigError, match="importing"):
         solo.check_no_child()
 
 

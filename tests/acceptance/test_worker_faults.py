@@ -345,7 +345,7 @@ def test_a_worker_waits_for_a_ledger_that_is_busy_when_it_starts(
         async def main() -> None:
             async with working(app):
                 with locked(app):
-                    await until(lambda: "cannot begin yet (2 in a row)" in caplog.text)
+                    await until(lambda: "registration failed (2 in a row)" in caplog.text)
                 await until(lambda: seen(app, one).disposition == "delivered")
 
         with locked(app):
@@ -359,7 +359,7 @@ def test_a_worker_waits_for_a_ledger_that_is_busy_when_it_starts(
 async def stopped_at_once(app: Redrive, caplog: pytest.LogCaptureFixture) -> None:
     """Told to stop before it could begin, a worker ends without having been one."""
     async with working(app):
-        await until(lambda: "cannot begin yet (1 in a row)" in caplog.text)
+        await until(lambda: "registration failed (1 in a row)" in caplog.text)
 
 
 @pytest.mark.promise("worker-starts-on-a-busy-ledger")
@@ -392,7 +392,7 @@ def test_unfinished_holds_of_a_busy_start_are_finished_later_and_keep_no_work_wa
         async def main() -> None:
             async with working(app):
                 await until(lambda: seen(app, one).disposition == "delivered")
-                await until(lambda: "finishing holds and releases failed (1 in a row): busy" in caplog.text)
+                await until(lambda: "held deliveries failed (1 in a row): busy" in caplog.text)
                 assert seen(app, held).hold == "destination_disabled"
                 tries_left.release()
                 await until(lambda: seen(app, held).disposition == "delivered")

@@ -70,7 +70,7 @@ def test_work_that_somebody_cancels_before_its_first_step_goes_back_uncharged(
         app.enqueue_many([JobSpec("job", n, n) for n in range(SLOTS)])
         with pytest.raises(asyncio.CancelledError):
             _work_off(app)
-        assert "outlived the drain" not in caplog.text
+        assert "drain timeout" not in caplog.text
         left = execute(url, "SELECT disposition, attempt FROM {s}delivery_state ORDER BY seq")
         assert sorted(left) == [(0, 0)] * (SLOTS - 1) + [(2, 1)]
         assert_verified(app)

@@ -848,7 +848,7 @@ def test_a_schedule_may_say_when_and_what_it_took_is_found_like_a_sweep(
     schedule = {"cron": "0 3 * * *", "handler": "sweep", "payload": {"policy": "ledger"}}
     retention = {"delivered": "1d", "dead": "1d"}
     with Redrive(desk.url, environment="test", clock=desk.clock, schedules={"nightly": schedule}) as app:
-        with pytest.raises(ConfigError, match="retention, which is not set"):
+        with pytest.raises(ConfigError, match="retention period"):
             app.run(burst=True)
         app.retention = RetentionRules.parse(retention)
         app.handler("nap")(lambda ctx, payload: time.sleep(0.2))

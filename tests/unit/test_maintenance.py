@@ -116,7 +116,7 @@ def test_a_failing_job_backs_off_and_says_so_now_and_then(caplog: pytest.LogCapt
     assert waits[199:202] == pytest.approx([5, 1, 1])
     said = [record.getMessage() for record in caplog.records]
     failed = [f"sweeping failed ({times} in a row): away" for times in (1, 10, 100, 200)]
-    assert said == [*failed, "sweeping works again; it had failed 200 in a row"]
+    assert said == [*failed, "sweeping recovered (consecutive failures: 200)"]
     assert not any(record.exc_info for record in caplog.records), "what is expected needs no traceback"
 
 
@@ -144,7 +144,7 @@ def test_one_worker_of_all_runs_a_job_in_its_turn(caplog: pytest.LogCaptureFixtu
     assert asked == [("sweep", 60.0)] * 6
     assert ran == [3, 6]
     said = [record.getMessage() for record in caplog.records]
-    assert said == ["sweep failed (1 in a row): away", "sweep works again; it had failed 1 in a row"]
+    assert said == ["sweep failed (1 in a row): away", "sweep recovered (consecutive failures: 1)"]
 
 
 def test_an_unexpected_exception_ends_no_job(caplog: pytest.LogCaptureFixture) -> None:

@@ -91,7 +91,7 @@ def test_attempts_that_did_not_simply_succeed_are_told_up_to_a_bound(caplog: pyt
     name = to_text("dlv", bytes(16))
     assert lines[0] == f"{name}: attempt 2 ended delivered: ok"
     assert lines[1:20] == [f"{name}: attempt 1 ended retryable: http_5xx, 503"] * 19
-    assert lines[20:] == ["and 6 more that did not simply succeed", "27 attempts ended: 2 delivered, 25 retryable"]
+    assert lines[20:] == ["and 6 more retries or unsuccessful attempts", "27 attempts ended: 2 delivered, 25 retryable"]
 
 
 @pytest.mark.promise("cli-up-tells")

@@ -33,7 +33,7 @@ REPEATED = {
     "version = subprocess.run(['make', 'clean'])\n" + GUARD: "line 1 of",
     "[send(n) for n in range(3)]\n" + GUARD: "line 1 of",
     "if __name__ != '__main__':\n    raise SystemExit\nmain()\n": "has no if __name__",
-    "def\n": "nobody can tell",
+    "def\n": "cannot be checked",
 }
 
 

@@ -41,7 +41,7 @@ PAUSE_S: Final = 60.0
 READY: Final = b"r"
 WORKED: Final = b"w"
 NEEDED: Final = (
-    "it must be a module's global, with its handlers, that a new process can import; name it otherwise in "
+    "define it and its handlers at the top level of an importable module, or set "
     "WorkerSettings(solo_app='module:object')"
 )
 _SCRIPT: Final = ("__main__", "__mp_main__")
@@ -157,14 +157,14 @@ class SoloChildren:
         child.joint.close()
         status = child.process.returncode
         if not child.begun:
-            self._failed(f"the last ended with status {status}")
+            self._failed(f"the last one exited with status {status}")
             self._round_worked = True  # a startup failure does not mean that there was no work
             return
         self._useless = 0
         self._round_worked = self._round_worked or child.worked
         if status:
             how = f"signal {signal.Signals(-status).name}" if status < 0 else f"status {status}"
-            _log.warning("a child that attempts deliveries alone has ended with %s", how)
+            _log.warning("an isolated process exited with %s", how)
 
     def _failed(self, why: str) -> None:
         self._useless += 1
@@ -173,8 +173,8 @@ class SoloChildren:
         self._useless_until = time.monotonic() + PAUSE_S
         if self._useless == USELESS:
             _log.error(
-                "children cannot attempt what must be attempted alone (%s): this worker does it itself while nothing "
-                "else runs in it. For a child to find the application %s",
+                "cannot start isolated processes (%s): this worker will run deliveries that need isolation itself, "
+                "one at a time. To let a child process find the application, %s",
                 why,
                 NEEDED,
             )
@@ -327,10 +327,10 @@ def no_children(app: Application) -> Callable[[], bool]:
             said = True
             why = script.repeats() if spec_of(app) else None
             _log.warning(
-                "something must be attempted alone, and no child can %s: this worker does it itself while nothing else "
-                "runs in it. %s",
+                "a delivery needs an isolated process, but a child process cannot %s. This worker will run such "
+                "deliveries itself, one at a time. %s",
                 f"import the application, since {why}" if why else "find the application",
-                script.GUARD if why else f"For a child to find the application {NEEDED}",
+                script.GUARD if why else f"To fix this, {NEEDED}",
             )
         return False
 
@@ -346,6 +346,6 @@ def check_no_child() -> None:
     """Raise :class:`ConfigError` in an isolated child, where importing the application must not start a worker."""
     if _child.is_set():
         raise ConfigError(
-            "importing the application begins a worker",
-            hint='put what runs it under if __name__ == "__main__"',
+            "importing the application starts a worker",
+            hint='move the code that starts the worker under if __name__ == "__main__"',
         )

@@ -10,7 +10,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final
 
-GUARD: Final = 'Put what is to happen once under if __name__ == "__main__"'
+GUARD: Final = 'Move code that must run only once under if __name__ == "__main__"'
 _PREPARES: Final = (
     *("logging.*", "warnings.*", "sys.path.*", "os.environ.*"),
     *("*.init", "*.setup", "*load_dotenv", "*.handler(*)", "*.schedule(*)", "*.confirm(*)"),
@@ -28,7 +28,7 @@ def repeats() -> str | None:
         with tokenize.open(file) as source:
             body = ast.parse(source.read()).body
     except (OSError, SyntaxError, ValueError):
-        return f"nobody can tell what {name} does as it is imported"
+        return f"the source of {name} cannot be checked for side effects"
     if not any(map(_is_guard, body)):
         return f'{name} has no if __name__ == "__main__"'
     line = next(_acting(body), None)

@@ -33,15 +33,15 @@ def background_jobs(app: Application, worker: Worker, disabling: Disabling, *, c
     """Return a worker's maintenance tasks. An isolated child only reaps and reports statistics."""
     jobs = [
         Job("reaping", app.worker_settings.reap_s, worker.reap),
-        Job("reporting figures", REPORT_S, worker.report, urgent=worker.tally.urgent),
+        Job("reporting statistics", REPORT_S, worker.report, urgent=worker.tally.urgent),
     ]
     if child:
         return jobs
     jobs += [
-        Job("cleaning up pauses and gates", CLEANUP_S, in_thread(partial(clean_up, app.ledger))),
-        Job("looking at disabled destinations", DISABLING_S, in_thread(disabling.look)),
-        Job("finishing holds and releases", RECONCILE_S, in_thread(app.destinations.reconcile)),
-        Job("releasing redrives", REDRIVE_S, in_thread(partial(_release, app))),
+        Job("cleaning up pauses and limits", CLEANUP_S, in_thread(partial(clean_up, app.ledger))),
+        Job("checking disabled destinations", DISABLING_S, in_thread(disabling.look)),
+        Job("reconciling held deliveries", RECONCILE_S, in_thread(app.destinations.reconcile)),
+        Job("running replays", REDRIVE_S, in_thread(partial(_release, app))),
     ]
     if app.retention is not None and app.retention.shortest is not None and not schedules_retention(app):
         retain = in_thread(partial(_retain, app.ledger, app.retention))
@@ -62,11 +62,11 @@ def check_schedules(app: Application) -> None:
             raise ConfigError(
                 f"schedule {schedule.name!r} runs handler {schedule.handler!r}, which this application does not have",
                 param="schedules",
-                hint="give the schedule the name of one of its handlers",
+                hint="register that handler, or correct the handler name in the schedule",
             )
     if schedules_retention(app) and (app.retention is None or app.retention.shortest is None):
         raise ConfigError(
-            "a schedule runs the ledger's own retention, which is not set",
+            "a schedule runs ledger retention, but no retention period is configured",
             param="retention",
             hint='for example, in redrive.toml: [retention] with delivered = "90d"',
         )

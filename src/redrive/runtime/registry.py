@@ -128,20 +128,20 @@ class HandlerRegistry(Producer):
             raise ConfigError(f"there is already a handler {name!r}", param="name")
         spec = policy if unknown is None else with_unknown(policy, unknown)
         if spec.on_unknown is OnUnknown.CONFIRM and confirm is None:
-            raise ConfigError("unknown = confirm needs a confirm function", param="confirm")
+            raise ConfigError('unknown="confirm" needs a confirm function', param="confirm")
         if confirm is not None:
             check_function(confirm, "confirm")
         mapped = check_outcomes(outcomes or {})
         limit = None if timeout is None else duration_us(timeout, "timeout") / 1e6
         if limit == 0:
-            raise ConfigError("a timeout of 0 lets nothing run", param="timeout")
+            raise ConfigError("timeout must be greater than 0, or None for no limit", param="timeout")
         readers = Decoders(decoders)
         effects = Effects(lambda: self.ledger, lambda: self._random())
         if envelope_version not in readers.versions:
             raise ConfigError(
-                "envelope_version is not one that this handler can decode",
+                "this handler has no decoder for its envelope_version",
                 param="envelope_version",
-                hint="add its decoder everywhere before anything writes it",
+                hint="deploy the decoder to all workers before enqueueing jobs with this version",
             )
 
         def attach(function: F) -> F:
@@ -243,7 +243,7 @@ class HandlerRegistry(Producer):
 
         def attach(function: Confirm) -> Confirm:
             if not is_async(function):
-                raise ConfigError("a webhook's confirm function is async", param="confirm")
+                raise ConfigError("a webhook confirm function must be async", param="confirm")
             self._confirms[name] = function
             return function
 

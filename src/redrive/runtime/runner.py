@@ -267,10 +267,10 @@ async def work(
 def _linger_s(linger: float | timedelta | str, *, until_idle: bool, burst: bool) -> float:
     """Return ``linger`` in seconds. Raise :class:`InvalidInput` for an invalid combination of options."""
     if until_idle and burst:
-        raise InvalidInput("until_idle waits for what is due later, and burst does not: give one", param="burst")
+        raise InvalidInput("until_idle and burst cannot be used together", param="burst")
     linger_s = duration_us(linger, "linger") / 1e6
     if linger_s and not burst:
-        raise InvalidInput("linger is how long a burst stays without work", param="linger", hint="give burst too")
+        raise InvalidInput("linger requires burst", param="linger", hint="pass burst=True, or omit linger")
     return linger_s
 
 

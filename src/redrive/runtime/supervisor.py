@@ -143,13 +143,13 @@ class Supervisor:
         if self._forwarded >= signals and not self._overdue():
             return
         if self._forwarded == 0 and signals == 1:
-            self._report(f"{self._first_signal}: {len(self._children)} workers drain; a second signal kills them")
+            self._report(f"{self._first_signal}: draining {len(self._children)} workers; a second signal kills them")
             self._stop()
         elif self._forwarded < signals:
-            self._report("second signal: killing the workers; their leases expire and are reaped")
+            self._report("second signal: killing the workers; their leases will expire")
             self._kill()
         else:
-            self._report("a worker outlived its drain and is killed; its leases expire and are reaped")
+            self._report("killing a worker that exceeded the drain timeout; its leases will expire")
             self._kill()
         self._forwarded = signals
 
@@ -206,7 +206,7 @@ class Supervisor:
         if not waiting or any(child.process for child in self._children):
             return
         if all(child.refused_starts >= STARTS for child in waiting):
-            self._report(f"no worker runs, and none could be started {STARTS} times in a row: ending")
+            self._report(f"exiting: no worker is running, and starting one failed {STARTS} times in a row")
             for child in waiting:
                 child.restart_at = None
                 child.status = max(child.status, 1)
@@ -275,7 +275,7 @@ def end_within(seconds: float) -> None:
 
     def end() -> None:
         time.sleep(seconds)
-        _log.warning("a thread that a handler has left behind still runs: ending without it")
+        _log.warning("exiting although a thread started by a handler is still running")
         for stream in (sys.stdout, sys.stderr):
             with contextlib.suppress(Exception):
                 stream.flush()

@@ -99,7 +99,7 @@ class Cleaning:
     def _begin(self, context: Context, job: Mapping[str, Any]) -> None:
         """Start the sweep for a schedule's due time. This is the ``sweep`` handler."""
         if not isinstance(job, Mapping) or "policy" not in job:
-            raise InvalidInput("a sweep's payload names its policy", param="payload", hint='{"policy": "notes"}')
+            raise InvalidInput("a sweep's payload must include a policy", param="payload", hint='{"policy": "notes"}')
         if job["policy"] == OWN_RETENTION:
             self._retain(context)
             return
@@ -109,7 +109,7 @@ class Cleaning:
         view = self.sweeps.run(job["policy"], None if due is None else datetime.fromisoformat(due))
         coming = self.sweeps.forecast(view.policy)
         if coming.too_long:
-            _log.warning("%s takes longer than its schedule leaves it: redrive sweep forecast %s", view.id, view.policy)
+            _log.warning("%s is expected to overrun its schedule; run: redrive sweep forecast %s", view.id, view.policy)
 
     def _retain(self, context: Context) -> None:
         """Delete expired ledger rows, sleeping after each batch for as long as the batch took."""
@@ -120,7 +120,7 @@ class Cleaning:
 
         rules = self._app.retention
         if rules is None or rules.shortest is None:
-            raise not_here(self._app.ledger, context, RetentionNotSet(), "the ledger's retention is not set here")
+            raise not_here(self._app.ledger, context, RetentionNotSet(), "this worker has no ledger retention setting")
         take_turn(self._app.ledger, "retention", 0)  # records the time of this run
         purge(self._app.ledger, rules, between=rest)
 

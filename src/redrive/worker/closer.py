@@ -184,7 +184,7 @@ class Closer:
             delivery = to_text("dlv", c.delivery_id) if c.delivery_id else f"delivery {c.seq}"
             _attempts.info("%s: attempt %d%s ended %s: %s", delivery, c.attempt, run, c.outcome.kind, seen)
         if len(told) > _MOST_LINES:
-            _attempts.info("and %d more that did not simply succeed", len(told) - _MOST_LINES)
+            _attempts.info("and %d more retries or unsuccessful attempts", len(told) - _MOST_LINES)
 
     async def _close(self, batch: list[Closing]) -> list[Closing]:
         """Record a batch and return the outcomes to retry later."""
@@ -196,7 +196,7 @@ class Closer:
             if _is_everyones(exc):
                 raise
             # One bad row must not prevent the others from being recorded.
-            _log.error("closing %d outcomes failed; closing them one by one", len(batch), exc_info=exc)
+            _log.error("recording a batch of %d outcomes failed; recording them one by one", len(batch), exc_info=exc)
             later = []
             for closing in batch:
                 try:

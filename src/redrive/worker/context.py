@@ -139,6 +139,6 @@ class Context:
         if closed is not Closed.APPLIED:
             raise LeaseLost(
                 f"delivery {self.delivery_id} is no longer leased to this attempt",
-                hint="roll the effect back",
+                hint="roll back the transaction",
             )
         self._outcome = self._success(no_op)

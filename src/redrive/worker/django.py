@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from typing import Any, Final
 
 _log = logging.getLogger("redrive.jobs")
-_STUCK: Final = "a connection of Django's cannot be closed"
+_STUCK: Final = "could not close a Django database connection"
 _closing: Final[set[asyncio.Task[None]]] = set()
 
 

@@ -201,7 +201,7 @@ class Worker:
     def _record_outcomes(self) -> asyncio.Task[None]:
         def ended(task: asyncio.Task[None]) -> None:
             if not task.cancelled() and (exc := task.exception()) is not None:
-                _log.critical("outcomes cannot be recorded any more: this worker stops", exc_info=exc)
+                _log.critical("stopping the worker because it can no longer record outcomes", exc_info=exc)
                 self._failed = exc
                 self.stop()
 
@@ -213,7 +213,7 @@ class Worker:
         """Stop the worker because the ledger was migrated to an incompatible schema."""
         if self._stopping.is_set():
             return
-        _log.warning("this worker claims nothing more, drains and ends: %s", exc)
+        _log.warning("draining and stopping the worker: %s", exc)
         self._failed = exc
         self.stop()
 
@@ -435,14 +435,16 @@ class Worker:
                 async with asyncio.timeout_at(end):
                     await self._slots.freed.wait()
         if self._slots.running:
-            _log.warning("%d attempts outlived the drain; their leases will expire", len(self._slots.running))
+            _log.warning("%d attempts exceeded the drain timeout; their leases will expire", len(self._slots.running))
         settled = asyncio.create_task(closer.settled())
         try:
             await asyncio.wait({settled, closing}, timeout=last - loop.time(), return_when=asyncio.FIRST_COMPLETED)
         finally:
             settled.cancel()
         if closer.backlog:
-            _log.error("%d outcomes could not be stored in time: those attempts are made again", closer.backlog)
+            _log.error(
+                "%d outcomes could not be stored before shutdown; those deliveries may run again", closer.backlog
+            )
 
     async def _leave(self, tasks: set[asyncio.Task[None]], end: float, *, recorded: bool) -> None:
         """Stop the remaining tasks, and mark the worker as stopped if all outcomes are ``recorded``.

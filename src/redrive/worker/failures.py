@@ -45,5 +45,5 @@ class Failures:
     def worked(self) -> None:
         """Reset the counter after a success."""
         if self.count:
-            _log.warning("%s works again; it had failed %d in a row", self._what, self.count)
+            _log.warning("%s recovered (consecutive failures: %d)", self._what, self.count)
             self.count = 0

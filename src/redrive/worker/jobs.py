@@ -129,7 +129,7 @@ class JobHandler:
         if guard.on_unknown is not OnUnknown.CONFIRM:
             return await self._call(context, payload, guard)
         if self.confirm is None:
-            _log.error("handler %s: its work was promised a confirm function, and there is none here", self.name)
+            _log.error("handler %s has no confirm function, but the job's retry policy requires one", self.name)
             return OWN_FAULT
         verdict = await self._ask(self.confirm, context, payload, guard)
         if verdict is not None:
@@ -232,7 +232,7 @@ class JobHandler:
         try:
             return self._stopped(lease)
         except RedriveError as exc:
-            _log.warning("whether handler %s was paused cannot be read: %s", self.name, exc)
+            _log.warning("could not check whether handler %s is paused: %s", self.name, exc)
             return False
 
     async def _returned(self, context: Context, value: object) -> Outcome | None:
@@ -339,7 +339,7 @@ def check_function(function: object, param: str = "handler") -> None:
     """Raise :class:`ConfigError` for a non-callable, or a generator function, which would succeed without running."""
     generates = any(inspect.isgeneratorfunction(x) or inspect.isasyncgenfunction(x) for x in _called(function))
     if generates or not callable(function):
-        raise ConfigError(f"{param} takes a function (context, payload), and no generator", param=param)
+        raise ConfigError(f"{param} must be a function (context, payload) and not a generator", param=param)
 
 
 def with_unknown(policy: Policy, unknown: OnUnknown | str) -> Policy:
@@ -347,4 +347,4 @@ def with_unknown(policy: Policy, unknown: OnUnknown | str) -> Policy:
     try:
         return replace(policy, on_unknown=OnUnknown(unknown))
     except ValueError:
-        raise ConfigError("unknown is retry, hold or confirm", param="unknown") from None
+        raise ConfigError("unknown must be retry, hold or confirm", param="unknown") from None

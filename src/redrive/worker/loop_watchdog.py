@@ -53,7 +53,7 @@ class LoopWatchdog:
     def _tell(self, seconds: float) -> None:
         frame = sys._current_frames().get(self._thread)
         at = "?" if frame is None else "{0.filename}:{0.lineno} ({0.name})".format(traceback.extract_stack(frame)[-1])
-        then = "this process ends" if self._alone else "its leases are not extended until it is back"
-        _log.critical("the event loop of this worker has been held for %.0f s, now at %s: %s", seconds, at, then)
+        then = "exiting" if self._alone else "leases will not be extended until it resumes"
+        _log.critical("the worker's event loop has been blocked for %.0f s, now at %s: %s", seconds, at, then)
         if self._alone:
             os._exit(os.EX_SOFTWARE)

@@ -26,10 +26,11 @@ def check_outcomes(outcomes: object) -> dict[type[BaseException], Retry | Perman
     found: dict[type[BaseException], Retry | Permanent | NoOp | Unknown] = {}
     for kind, signal in dict(outcomes).items() if isinstance(outcomes, Mapping) else ():
         if not (isinstance(kind, type) and issubclass(kind, BaseException)):
-            raise ConfigError("outcomes are keyed by exception types", param="outcomes")
+            raise ConfigError("the keys of outcomes must be exception types", param="outcomes")
         if not isinstance(signal, SIGNALS):
             raise ConfigError(
-                "an outcome is an instance: Retry(), Permanent(...), NoOp() or Unknown()", param="outcomes"
+                "each value of outcomes must be an instance: Retry(), Permanent(...), NoOp() or Unknown()",
+                param="outcomes",
             )
         found[kind] = signal
     return found
@@ -88,7 +89,7 @@ async def ask_confirm(
             return confirmed(await ask())
     except Exception as exc:
         if limit.expired():
-            log.error("%s has a confirm function that gave no answer within %g s", whose, within_s)
+            log.error("%s has a confirm function that timed out after %g s", whose, within_s)
         else:
             log.error("%s has a confirm function that raised", whose, exc_info=exc)
         return CONFIRM_FAILED

@@ -38,6 +38,6 @@ async def registered(
             return await unless(stopping, register())
         except (LedgerBusy, LedgerUnavailable) as exc:
             failures += 1
-            _log.warning("this worker cannot begin yet (%d in a row): %s", failures, exc)
+            _log.warning("worker registration failed (%d in a row), retrying: %s", failures, exc)
             await unless(stopping, asyncio.sleep(backoff(failures, random())))
     return None

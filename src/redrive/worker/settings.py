@@ -109,7 +109,7 @@ class WorkerSettings:
         if not 0 <= self.drain_s <= 3600:
             raise ConfigError("worker drain time must be 0 s to 1 h", param="drain")
         if self.threads is not None and not 1 <= self.threads <= 10_000:
-            raise ConfigError("worker threads must be 1 to 10000, or as many as slots", param="threads")
+            raise ConfigError("worker threads must be 1 to 10000, or unset for one per slot", param="threads")
         if not 0 <= self.retry_share <= 1:
             raise ConfigError("worker retry share must be 0 to 1", param="retry_share")
 

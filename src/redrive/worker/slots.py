@@ -185,7 +185,7 @@ class Slots:
                 raise
             if not entry.withdraw():
                 # SystemExit or an external cancellation fails this attempt but must not stop the others.
-                _log.error("handler %s raised outside its own guard", lease.handler, exc_info=exc)
+                _log.error("handler %s raised an unexpected exception", lease.handler, exc_info=exc)
                 outcome = replace(RAISED, error=error_name(exc))
             elif isinstance(exc, asyncio.CancelledError):
                 outcome = INTERRUPTED
@@ -197,7 +197,7 @@ class Slots:
         if outcome is not None:
             # Withdrawing also prevents a queued thread from starting the handler.
             if outcome.kind in UNCHARGED and not entry.withdraw() and entry.started:
-                _log.error("handler %s said %s of what it had started: charged", lease.handler, outcome.kind)
+                _log.error("handler %s reported %s after starting; the attempt counts", lease.handler, outcome.kind)
                 outcome = RAISED
             self._finish(entry, outcome, int((time.monotonic() - begun) * 1e6))
         # Remove the entry only after queueing its outcome, so that the heartbeat always finds the lease.

@@ -70,7 +70,7 @@ def test_a_second_signal_stops_at_once(make_rig: MakeRig) -> None:
 def test_what_outlives_the_drain_is_left_to_expire(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"blocking": JOBS}, threads=THREADS, slots=JOBS, drain=0.2)
     worker = _draining(rig)
-    until(lambda: "outlived the drain" in worker.stderr.read_text(), "the drain gives up")
+    until(lambda: "drain timeout" in worker.stderr.read_text(), "the drain gives up")
     (rig.folder / "release").touch()
     worker.wait()
     rig.finish()
