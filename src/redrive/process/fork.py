@@ -22,7 +22,7 @@ T = TypeVar("T")
 PATIENCE_S: Final = 10.0
 """Seconds that a fork waits for other threads to leave :data:`GATE`."""
 _LOOK_S: Final = 1.0
-_BEGINNING_MS: Final = 1000
+_CHILD_WAIT_MS: Final = 1000
 """Milliseconds that the parent waits for the child's fork hooks to finish."""
 _left: list[object] = []
 _process = os.getpid()
@@ -57,7 +57,7 @@ class Gate:
         """The thread that is about to fork. Other threads cannot enter until it has forked."""
         self._cut = False
         """Whether this process was forked after the wait timed out, with another thread still inside."""
-        self._beginnings: list[tuple[int, int]] = []
+        self._ready_pipes: list[tuple[int, int]] = []
         """Pipes that the child closes to signal that its fork hooks have finished."""
         self.before_forks = _Methods()
         """Callbacks run before a fork, once all other threads have left."""
@@ -93,7 +93,7 @@ class Gate:
         if alone:
             self.before_forks.call()
         with contextlib.suppress(OSError):  # out of file descriptors: do not wait for the child
-            self._beginnings.append(os.pipe())
+            self._ready_pipes.append(os.pipe())
 
     def open(self) -> None:
         """Allow entries again in the parent after a fork."""
@@ -109,13 +109,13 @@ class Gate:
 
         Until then, closing the parent's last connection would delete the write-ahead log.
         """
-        if self._beginnings:
-            begun, mine = self._beginnings.pop()
+        if self._ready_pipes:
+            begun, mine = self._ready_pipes.pop()
             os.close(mine)
             try:
                 waiting = select.poll()
                 waiting.register(begun, select.POLLIN)
-                waiting.poll(_BEGINNING_MS)
+                waiting.poll(_CHILD_WAIT_MS)
             finally:
                 os.close(begun)
 
@@ -129,8 +129,8 @@ class Gate:
 
     def begun(self) -> None:
         """Signal to the parent that the child's fork hooks have finished."""
-        while self._beginnings:
-            for end in self._beginnings.pop():
+        while self._ready_pipes:
+            for end in self._ready_pipes.pop():
                 os.close(end)
 
 

@@ -64,20 +64,20 @@ class _Child:
         self.worked = False
         """Whether the child has claimed a delivery, as shown by its report or by a crash."""
         self.ended = False
-        self._told = told
+        self._on_change = told
         self.thread = threading.Thread(target=self._wait, name="redrive-solo", daemon=True)
         self.thread.start()
 
     def _wait(self) -> None:
         with contextlib.suppress(OSError):
             self.begun = self.joint.recv(1) == READY
-            self._told()
+            self._on_change()
             self.worked = self.joint.recv(1) == WORKED
-            self._told()
+            self._on_change()
         status = self.process.wait()
         self.worked = self.worked or (self.begun and status != 0)
         self.ended = True
-        self._told()
+        self._on_change()
 
     def let_go(self) -> None:
         """Shut down the socket, which makes the child drain and exit as if the parent had died."""
@@ -105,14 +105,14 @@ class SoloChildren:
         self._most = most
         self._environment = dict(environment or {})
         self._hello = hello
-        self._told = told
+        self._on_change = told
         self._children: list[_Child] = []
         self._drain_at: float | None = None
-        self._useless = 0
-        self._useless_until = 0.0
-        self._vain = 0
+        self._start_failures = 0
+        self._retry_start_at = 0.0
+        self._empty_rounds = 0
         """Consecutive rounds in which no child found work. Used to back off, as work may be blocked for hours."""
-        self._vain_until = 0.0
+        self._backoff_until = 0.0
         self._round_worked = False
         self.started = 0
         """Total number of children started."""
@@ -126,31 +126,33 @@ class SoloChildren:
         Returns:
             True if children handle the work, False if they cannot start, or None if they recently found it blocked.
         """
-        self._look()
+        self._poll()
         now = time.monotonic()
-        if now < self._useless_until:
+        if now < self._retry_start_at:
             return False
-        if now < self._vain_until:
+        if now < self._backoff_until:
             return None
         if self._drain_at is None and all(child.worked for child in self._children):
             for _ in range(min(self._most - len(self._children), max(1, len(self._children)))):
                 self._start()
-        return time.monotonic() >= self._useless_until
+        return time.monotonic() >= self._retry_start_at
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         """Collect exited children and kill those stuck in startup. A crash during an attempt is expected."""
         now = time.monotonic()
         for child in self._children:
             if child.ended:
                 self._ended(child)
             elif child.begun:
-                self._useless = 0
+                self._start_failures = 0
             elif now > child.started + START_S:
                 child.process.kill()
         before, self._children = self._children, [child for child in self._children if not child.ended]
         if before and not self._children:
-            self._vain = 0 if self._round_worked else self._vain + 1
-            self._vain_until = 0.0 if self._round_worked else now + min(IDLE_S * 2 ** (self._vain - 1), PAUSE_S)
+            self._empty_rounds = 0 if self._round_worked else self._empty_rounds + 1
+            self._backoff_until = (
+                0.0 if self._round_worked else now + min(IDLE_S * 2 ** (self._empty_rounds - 1), PAUSE_S)
+            )
             self._round_worked = False
 
     def _ended(self, child: _Child) -> None:
@@ -160,18 +162,18 @@ class SoloChildren:
             self._failed(f"the last one exited with status {status}")
             self._round_worked = True  # a startup failure does not mean that there was no work
             return
-        self._useless = 0
+        self._start_failures = 0
         self._round_worked = self._round_worked or child.worked
         if status:
             how = f"signal {signal.Signals(-status).name}" if status < 0 else f"status {status}"
             _log.warning("an isolated process exited with %s", how)
 
     def _failed(self, why: str) -> None:
-        self._useless += 1
-        if self._useless < USELESS:
+        self._start_failures += 1
+        if self._start_failures < USELESS:
             return
-        self._useless_until = time.monotonic() + PAUSE_S
-        if self._useless == USELESS:
+        self._retry_start_at = time.monotonic() + PAUSE_S
+        if self._start_failures == USELESS:
             _log.error(
                 "cannot start isolated processes (%s): this worker will run deliveries that need isolation itself, "
                 "one at a time. To let a child process find the application, %s",
@@ -201,7 +203,7 @@ class SoloChildren:
             )
             undo.callback(process.wait)
             undo.callback(process.kill)
-            child = _Child(process, mine, self._told)
+            child = _Child(process, mine, self._on_change)
             undo.pop_all()
         with contextlib.suppress(OSError):
             mine.sendall(self._hello)

@@ -242,7 +242,7 @@ async def work(
         unsubscribe = ledger.subscribe(told)
         try:
             if solo is not None:
-                _say(solo, alone.READY)
+                _notify_parent(solo, alone.READY)
             bound_s = linger_s if burst or solo is not None else None
             await worker.run(maintenance, until_idle=until_idle, linger_s=bound_s)
             if worker.burst.spent and children is not None:
@@ -320,17 +320,17 @@ class _ReportingMechanism:
         self._inner = inner
         self.hint, self.wait = inner.hint, inner.wait
         self._to = solo
-        self._said = False
+        self._reported = False
 
     async def receive(self, *arguments: Any, **options: Any) -> Claimed:
         claimed = await self._inner.receive(*arguments, **options)
-        if claimed.leases and not self._said:
-            self._said = True
-            _say(self._to, alone.WORKED)
+        if claimed.leases and not self._reported:
+            self._reported = True
+            _notify_parent(self._to, alone.WORKED)
         return claimed
 
 
-def _say(solo: int, word: bytes) -> None:
+def _notify_parent(solo: int, word: bytes) -> None:
     """Send a status byte to the parent worker, ignoring errors if it has exited."""
     with contextlib.suppress(OSError):
         os.write(solo, word)

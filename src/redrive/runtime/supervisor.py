@@ -94,12 +94,12 @@ class Supervisor:
         try:
             with self._waking() as selector:
                 while True:
-                    self._act()
+                    self._forward_signals()
                     self._start_due(watched)
                     self._give_up()
                     if not any(child.process or child.restart_at is not None for child in self._children):
                         break
-                    selector.select(self._patience())
+                    selector.select(self._timeout())
                     self._reap()
         finally:
             # Closing the pipe stops the children even if the supervisor raised.
@@ -136,7 +136,7 @@ class Supervisor:
         self._signals += 1
         self._first_signal = self._first_signal or signal.Signals(number).name
 
-    def _act(self) -> None:
+    def _forward_signals(self) -> None:
         """Forward new signals to the children and enforce the drain deadline."""
         # Read the counter once, so a signal that arrives now is handled by the next call.
         signals = self._signals
@@ -211,7 +211,7 @@ class Supervisor:
                 child.restart_at = None
                 child.status = max(child.status, 1)
 
-    def _patience(self) -> float | None:
+    def _timeout(self) -> float | None:
         moments = [child.restart_at for child in self._children if child.restart_at is not None]
         if self._kill_at is not None:
             moments.append(self._kill_at)
@@ -228,7 +228,7 @@ class Supervisor:
                 if code == -signal.SIGTERM:
                     child.status = 0  # terminated before it started working
                 continue
-            how = _how(code)
+            how = _describe_exit(code)
             if child.status in REFUSED:
                 self._report(f"worker {child.number} (pid {pid}) could not start; stopping all")
                 self._refused = True
@@ -262,7 +262,7 @@ class _Drained(selectors.DefaultSelector):
         return ready
 
 
-def _how(code: int) -> str:
+def _describe_exit(code: int) -> str:
     if code >= 0:
         return f"ended with status {code}"
     with contextlib.suppress(ValueError):

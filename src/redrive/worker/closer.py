@@ -59,7 +59,7 @@ class Closer:
         self._on_rescheduled = on_rescheduled
         self._random = random
         self._pending: list[Closing] = []
-        self._put_off: list[Closing] = []
+        self._postponed: list[Closing] = []
         """Outcomes postponed because another transaction has locked their deliveries."""
         self._wait_s = _RETRY_FIRST_S
         self._passed = 0
@@ -79,7 +79,7 @@ class Closer:
     @property
     def backlog(self) -> int:
         """The number of outcomes not yet recorded."""
-        return len(self._pending) + len(self._put_off)
+        return len(self._pending) + len(self._postponed)
 
     def add(self, closing: Closing) -> None:
         """Queue an outcome."""
@@ -98,7 +98,7 @@ class Closer:
 
     def kept(self) -> list[Kept]:
         """Return the leases of unrecorded outcomes, which must be extended so they are not reaped. Thread-safe."""
-        return [Kept(closing.seq, closing.fence) for closing in [*self._pending, *self._put_off]]
+        return [Kept(closing.seq, closing.fence) for closing in [*self._pending, *self._postponed]]
 
     async def caught_up(self) -> None:
         """Wait until the outcomes queued so far are recorded or postponed, even through a ledger outage."""
@@ -148,7 +148,7 @@ class Closer:
                 self._on_rescheduled()
             if not self._pending:
                 self._wake.clear()
-                if not self._put_off:
+                if not self._postponed:
                     self._settled.set()
 
     async def _pause(self, seconds: float) -> None:
@@ -162,16 +162,16 @@ class Closer:
         if not later:
             self._wait_s = _RETRY_FIRST_S
             return
-        if not self._put_off:
+        if not self._postponed:
             wait_s = min(self._wait_s, _HURRY_S) if self._hurried.is_set() else self._wait_s
             asyncio.get_running_loop().call_later(wait_s, self._again)
             self._wait_s = min(self._wait_s * 2, _RETRY_LAST_S)
-        self._put_off += later
+        self._postponed += later
 
     def _again(self) -> None:
-        if not self._put_off:
+        if not self._postponed:
             return
-        again, self._put_off = self._put_off, []
+        again, self._postponed = self._postponed, []
         self._pending += again
         self._wake.set()
 
@@ -193,7 +193,7 @@ class Closer:
             results = await self._ledger.close_attempts(self._worker, batch)
             return [c for c, closed in zip(batch, results, strict=True) if closed is Closed.LATER]
         except Exception as exc:
-            if _is_everyones(exc):
+            if _affects_whole_ledger(exc):
                 raise
             # One bad row must not prevent the others from being recorded.
             _log.error("recording a batch of %d outcomes failed; recording them one by one", len(batch), exc_info=exc)
@@ -203,7 +203,7 @@ class Closer:
                     results = await self._ledger.close_attempts(self._worker, [closing])
                     later += [closing] if results == [Closed.LATER] else []
                 except Exception as own:
-                    if _is_everyones(own):
+                    if _affects_whole_ledger(own):
                         raise
                     _log.error("an outcome cannot be stored; its lease will expire and be reaped", exc_info=own)
             return later
@@ -215,6 +215,6 @@ def _summary(ended: Counter[OutcomeKind]) -> str:
     return f"{total:,} attempt{'' if total == 1 else 's'} ended: {kinds}"
 
 
-def _is_everyones(exc: Exception) -> bool:
+def _affects_whole_ledger(exc: Exception) -> bool:
     """Return whether the error affects the whole ledger (busy, full, read-only) rather than one row."""
     return isinstance(exc, LedgerError) and not isinstance(exc, LedgerCorrupt)

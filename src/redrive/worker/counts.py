@@ -16,7 +16,7 @@ from redrive.domain.outcome import SUCCESS, WORKER_LOST, Category, Flag, Outcome
 from redrive.domain.worker_report import AgesLeft, DestinationTally, EndTally
 
 _BOUNDS: Final = microseconds(ATTEMPT_S)
-_Alike = tuple[str, str, int, str, str, int, bool]
+_GroupKey = tuple[str, str, int, str, str, int, bool]
 """Grouping key: handler, destination, policy version, outcome kind, category, flags, and absence of Retry-After."""
 
 
@@ -49,7 +49,7 @@ class Counts:
         self._clear()
 
     def _clear(self) -> None:
-        self._ended: dict[_Alike, _Group] = {}
+        self._ended: dict[_GroupKey, _Group] = {}
         self._lost: Counter[tuple[str, str]] = Counter()
 
     def __bool__(self) -> bool:

@@ -78,11 +78,11 @@ class Heartbeat:
         self._failures = Failures("heartbeat", random, logging.WARNING)
         self._retry_s = 0.0
         """Seconds from the last failure to the next beat."""
-        self._everybody_s = 1.25 * self._interval_s
+        self._grace_s = 1.25 * self._interval_s
         """Seconds within which every live worker completes a heartbeat: one interval plus a margin."""
         self._ledger_time = ledger_time
         begun_us = ledger_time()
-        self._before_us = begun_us - round(self._everybody_s * 1e6)
+        self._before_us = begun_us - round(self._grace_s * 1e6)
         """The ledger time one full heartbeat period before this worker started."""
         self._last = lease_clock()
         """The time of the last successful heartbeat."""
@@ -106,7 +106,7 @@ class Heartbeat:
         """
         last, ahead, since = self._last, self._ahead, self._since  # read in reverse order of writing
         is_set_forward = _ahead(ledger_us) > ahead + self._interval_s
-        return since + self._everybody_s <= lease_clock() <= last + 2 * self._interval_s and not is_set_forward
+        return since + self._grace_s <= lease_clock() <= last + 2 * self._interval_s and not is_set_forward
 
     def lost_by(self, ledger_us: int) -> int:
         """Return the expiry cutoff for :meth:`WorkLedger.reap`. Thread-safe.
@@ -143,7 +143,7 @@ class Heartbeat:
                 return
         else:
             self._reached(ahead)
-        self._look()
+        self._check_schema()
 
     def pause(self) -> float:
         """Return the seconds until the next heartbeat, which is sooner after a failure."""
@@ -163,7 +163,7 @@ class Heartbeat:
         self._last = now
         self._failures.worked()
 
-    def _look(self) -> None:
+    def _check_schema(self) -> None:
         if self._check is None:
             return
         try:

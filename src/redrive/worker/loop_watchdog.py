@@ -30,20 +30,20 @@ class LoopWatchdog:
         self._thread = threading.get_ident()
         self._asked: float | None = None
         """When the unanswered ping was sent, or None."""
-        self._told = False
+        self._reported = False
 
     def lives(self) -> bool:
         """Ping the event loop, and return False if a previous ping is overdue."""
         now = time.monotonic()
         if self._asked is None:
-            self._asked, self._told = now, False
+            self._asked, self._reported = now, False
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 self._loop.call_soon_threadsafe(self._answer)
             return True
         if now <= self._asked + self._patience_s:
             return True
-        if not self._told:
-            self._told = True
+        if not self._reported:
+            self._reported = True
             self._tell(now - self._asked)
         return False
 

@@ -97,12 +97,12 @@ class OrderWriter:
                         parts += [part[half:], part[:half]]
                     else:
                         blocked += part
-                elif half and not _gone(exc):
+                elif half and not _disconnected(exc):
                     parts += [part[half:], part[:half]]
                 else:
-                    for pending in part if not _gone(exc) else sum(parts, part):
+                    for pending in part if not _disconnected(exc) else sum(parts, part):
                         pending.error = exc
-                    if _gone(exc):
+                    if _disconnected(exc):
                         break
             else:
                 notify = False
@@ -143,8 +143,8 @@ class OrderWriter:
                     )
                 break
             except LedgerError as exc:
-                gone = _gone(exc) or isinstance(exc, LedgerReadOnly)
-                if not (gone or _again(exc)) or time.monotonic() >= began + PATIENCE_S:
+                gone = _disconnected(exc) or isinstance(exc, LedgerReadOnly)
+                if not (gone or _rolled_back(exc)) or time.monotonic() >= began + PATIENCE_S:
                     raise
                 for pending in group:
                     pending.maybe_committed = pending.maybe_committed or gone
@@ -181,7 +181,7 @@ def _state(exc: BaseException) -> str | None:
     return None if exc.__cause__ is None else state_of(exc.__cause__)
 
 
-def _gone(exc: BaseException) -> bool:
+def _disconnected(exc: BaseException) -> bool:
     return isinstance(exc, LedgerError) and exc.__cause__ is not None and lost(exc.__cause__)
 
 
@@ -189,6 +189,6 @@ def _blocked(exc: BaseException) -> bool:
     return _state(exc) == "55P03"
 
 
-def _again(exc: BaseException) -> bool:
+def _rolled_back(exc: BaseException) -> bool:
     """Return whether the server rolled back because of a deadlock or serialization failure."""
     return (_state(exc) or "").startswith("40")

@@ -21,7 +21,7 @@ class Watch:
         self._every_s = every_s
         self._done = threading.Event()
         self._seen: list[tuple[Any, ...]] = []
-        self._thread = threading.Thread(target=self._look, name="redrive-migrate-watch", daemon=True)
+        self._thread = threading.Thread(target=self._poll, name="redrive-migrate-watch", daemon=True)
 
     def __enter__(self) -> Self:
         self._thread.start()
@@ -33,7 +33,7 @@ class Watch:
         self._done.set()
         self._thread.join(2 * CONNECT_TIMEOUT_S)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         if self._done.wait(self._every_s):
             return
         blockers = text_of("migration_blockers", self._url.schema).dollar
@@ -49,10 +49,12 @@ class Watch:
         """Describe the most recently seen blockers."""
         if not self._seen:
             return "the blocking session could not be identified"
-        return "it is held by " + ", ".join(_told(*row) for row in self._seen[:5])
+        return "it is held by " + ", ".join(_describe(*row) for row in self._seen[:5])
 
 
-def _told(pid: int | None, user: str | None, application: str | None, state: str | None, seconds: int | None) -> str:
+def _describe(
+    pid: int | None, user: str | None, application: str | None, state: str | None, seconds: int | None
+) -> str:
     if pid is None:
         return "a prepared transaction"
     about = [f"user {user!r}" if user else "", f"application {application!r}" if application else "", state or ""]

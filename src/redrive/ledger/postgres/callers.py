@@ -44,7 +44,7 @@ class Callers:
 
     def run(self, connection: Any, work: Callable[[PostgresTx], T]) -> T:
         """Run ``work(tx)`` in the open transaction of a sync connection or session."""
-        with _in_callers_words(self._url.where), translated(self._url.where):
+        with _connection_errors(self._url.where), translated(self._url.where):
             tx = sync_tx(connection, self._url.schema)
             self._set_clock(tx)
             return work(tx)
@@ -58,7 +58,7 @@ class Callers:
             return result
 
         def bridge() -> T:
-            with _in_callers_words(self._url.where), translated(self._url.where):
+            with _connection_errors(self._url.where), translated(self._url.where):
                 self._set_clock(tx)
                 return work(tx)
 
@@ -130,7 +130,7 @@ def begun(tx: PostgresTx, stamped: str) -> int:
 
 
 @contextmanager
-def _in_callers_words(where: str) -> Iterator[None]:
+def _connection_errors(where: str) -> Iterator[None]:
     """Report a missing or different ledger as an invalid ``connection`` argument."""
     try:
         yield

@@ -64,7 +64,7 @@ class Coalescer:
         self._closed = False
         self._notified = float("-inf")
         self._owed = False
-        self._put_off: list[PendingOrder] = []
+        self._next_batch: list[PendingOrder] = []
         self._aside: DaemonExecutor | None = None
         self._aside_keys: Counter[bytes] = Counter()
         self._aside_count = 0
@@ -223,7 +223,7 @@ class Coalescer:
         """Collect the next batch of requests that can share a statement."""
         group: list[PendingOrder] = []
         keys: set[bytes] = set()
-        put_off, self._put_off = self._put_off, []
+        put_off, self._next_batch = self._next_batch, []
         items = held = 0
 
         def fits(pending: PendingOrder) -> bool:
@@ -250,8 +250,8 @@ class Coalescer:
 
         for pending in put_off:
             if not fits(pending):
-                self._put_off.append(pending)
-        while not self._put_off:
+                self._next_batch.append(pending)
+        while not self._next_batch:
             try:
                 if group or self._closed:
                     job = self._queue.get_nowait()
@@ -264,7 +264,7 @@ class Coalescer:
             if job is None:
                 break
             if not fits(job):
-                self._put_off.append(job)
+                self._next_batch.append(job)
         return group
 
     def _hand_back(self, group: list[PendingOrder]) -> None:

@@ -57,7 +57,7 @@ _OPTIONS: Final = " ".join(
 )
 _REFUSALS: Final = ("unsupported startup parameter", "command-line options")
 """Error fragments with which pgbouncer, Neon and RDS Proxy reject startup options."""
-_TAKEN: Final = ("10s", "1min")
+_EXPECTED_SETTINGS: Final = ("10s", "1min")
 """The expected values of two startup options, checked because some poolers drop the options silently."""
 _SCHEMA: Final = re.compile(r"[a-z_][a-z0-9_]{0,47}")
 _WORDS: Final = (
@@ -107,7 +107,7 @@ class PostgresUrl:
         because it may contain a password.
         """
         if not text.startswith(SCHEMES):
-            raise _refused("it does not begin with postgresql://")
+            raise _invalid_url("it does not begin with postgresql://")
         authority, tail = _AUTHORITY.findall(text)[0]
         # An unescaped @, /, ? or # in a password would cause part of it to be displayed as the host.
         if text.count("@") > 1 or "#" in text or "@" in tail:
@@ -121,11 +121,11 @@ class PostgresUrl:
         user = user.partition(":")[0]
         # libpq accepts several hosts and tries them in order.
         if not all(_HOST.fullmatch(host) for host in hosts.split(",")):
-            raise _refused("the host or port is malformed")
+            raise _invalid_url("the host or port is malformed")
         parts = urlsplit(f"postgresql://{tail}")
         database = unquote(parts.path.lstrip("/"))
         if not database or "\x00" in text:
-            raise _refused("the database name is missing")
+            raise _invalid_url("the database name is missing")
         own: dict[str, str] = {}
         rest = []
         for name, value in parse_qsl(parts.query, keep_blank_values=True):
@@ -172,7 +172,7 @@ def _switch(given: dict[str, str], name: str, default: bool) -> bool:
     return _SWITCH[value.lower()]
 
 
-def _refused(why: str) -> ConfigError:
+def _invalid_url(why: str) -> ConfigError:
     return ConfigError(
         f"invalid ledger URL: {why}",
         param="ledger",
@@ -234,7 +234,7 @@ def _connect(url: PostgresUrl, *, bare: bool) -> psycopg.Connection[Any]:
         try:
             if url.pooled:
                 conn.isolation_level = module.IsolationLevel.READ_COMMITTED
-            if ours and conn.execute(text_of("session_settings", url.schema).dollar).fetchone() != _TAKEN:
+            if ours and conn.execute(text_of("session_settings", url.schema).dollar).fetchone() != _EXPECTED_SETTINGS:
                 raise _OptionsNotApplied
         except BaseException:
             conn.close()
@@ -334,7 +334,7 @@ _BY_STATE: Final[Sequence[tuple[str, type[RedriveError], str, str | None]]] = (
 )
 
 
-_LAST_WORDS: Final = (
+_CONNECT_ERRORS: Final = (
     (re.compile(r'FATAL: .*(database "[^"]*" does not exist|no such database)'), "3D000"),
     (re.compile(r"FATAL: .*(too many c|connection slots are reserved|no more connections allowed)"), "53300"),
     (re.compile(r"FATAL: .*the database system is "), "57P03"),
@@ -365,7 +365,7 @@ def translate(exc: BaseException, where: str) -> RedriveError | None:
     if state == "":
         # libpq does not expose the SQLSTATE of a rejected connection.
         connecting = getattr(exc, "pgconn", None) is not None or "resolve host" in _message(exc)
-        said = _said_when_connecting(_message(exc)) if connecting else None
+        said = _connect_error_state(_message(exc)) if connecting else None
         if said is None:
             advice = "check host, port, user and database" if connecting else "it is safe to retry"
             return LedgerUnavailable(f"ledger {where} cannot be reached: {_message(exc)}", hint=advice)
@@ -378,12 +378,12 @@ def translate(exc: BaseException, where: str) -> RedriveError | None:
     return LedgerError(f"ledger {where}: {_message(exc)} ({state})")
 
 
-def _said_when_connecting(message: str) -> str | None:
+def _connect_error_state(message: str) -> str | None:
     """Infer the SQLSTATE from a server's or pooler's connection error message.
 
     Return None for unrecognized messages, including those not in English.
     """
-    return next((state for words, state in _LAST_WORDS if words.search(message)), None)
+    return next((state for words, state in _CONNECT_ERRORS if words.search(message)), None)
 
 
 def refusal(exc: BaseException, where: str) -> LedgerCorrupt | None:

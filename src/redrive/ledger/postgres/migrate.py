@@ -91,7 +91,7 @@ def apply(
         conn.execute(_BEGIN)
         try:
             server = check_server(conn, url)
-            _take_turn(conn, url)
+            _lock(conn, url)
             with Watch(url, server.pid, LOCK_WAIT_S / 6) as watch:
                 todo = _apply(conn, url, server, environment, now, finish, force, watch)
             conn.execute("COMMIT")
@@ -115,7 +115,7 @@ def _apply(
     from redrive import __version__
 
     version, there = 0, None
-    if _is_there(state := _state(conn, url), url):
+    if _is_ledger(state := _state(conn, url), url):
         check_environment(conn, url, environment)
         version = _version(conn, url)
         _refuse_newer(conn, url, version)
@@ -196,7 +196,7 @@ def script(
     with translated(url.where):
         server = check_server(conn, url)
         state = _state(conn, url)
-        version = _version(conn, url) if _is_there(state, url) else 0
+        version = _version(conn, url) if _is_ledger(state, url) else 0
         if version:
             check_environment(conn, url, environment)
             _refuse_newer(conn, url, version)
@@ -239,7 +239,7 @@ def pending(conn: psycopg.Connection[Any], url: PostgresUrl) -> Pending:
 def version_of(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
     """Return the schema version, or 0 if there is no ledger yet. Raise :class:`NotALedger` for an unrelated schema."""
     with translated(url.where):
-        return _version(conn, url) if _is_there(_state(conn, url), url) else 0
+        return _version(conn, url) if _is_ledger(_state(conn, url), url) else 0
 
 
 def check(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
@@ -302,7 +302,7 @@ def check_server(conn: psycopg.Connection[Any], url: PostgresUrl) -> Server:
     return server
 
 
-def _take_turn(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
+def _lock(conn: psycopg.Connection[Any], url: PostgresUrl) -> None:
     _run(conn, url, "migration_settings", f"{int(TURN_WAIT_S * 1000)}ms")
     try:
         _run(conn, url, "migration_lock", url.schema)
@@ -320,7 +320,7 @@ def _state(conn: psycopg.Connection[Any], url: PostgresUrl) -> _State:
     return _State(*_rows(conn, url, "migration_state", url.schema)[0])
 
 
-def _is_there(state: _State, url: PostgresUrl) -> bool:
+def _is_ledger(state: _State, url: PostgresUrl) -> bool:
     """Return True if the schema is a ledger, or False if it is missing or empty. Otherwise raise."""
     if state.ours:
         if not state.usage:
@@ -343,7 +343,7 @@ def _existing(conn: psycopg.Connection[Any], url: PostgresUrl) -> int:
     state = _state(conn, url)
     if not state.exists:
         raise NotFound(f"ledger {url.where} does not exist", param="ledger", hint="create it with: redrive init")
-    return _version(conn, url) if _is_there(state, url) else 0
+    return _version(conn, url) if _is_ledger(state, url) else 0
 
 
 def _check_privileges(state: _State, url: PostgresUrl, server: Server) -> None:

@@ -39,16 +39,16 @@ class Turns:
         """The flow served last, by tenant share and queue (route and lane)."""
         self._order: list[tuple[int, int]] = []
         self._lows: dict[int, int] = {}
-        self._looked_at_all = float("-inf")
-        self._in_vain = 0
+        self._lows_reset_at = float("-inf")
+        self._empty_claims = 0
         self._opens: int | None = None
 
     def params(self, routes: Iterable[int], want: int) -> Params:
         """Return the cursors as the last nine parameters of ``reserve``."""
         now = time.monotonic()
-        if now - self._looked_at_all >= LOOK_AT_ALL_S:
+        if now - self._lows_reset_at >= LOOK_AT_ALL_S:
             self._lows.clear()
-            self._looked_at_all = now
+            self._lows_reset_at = now
         at = [(route, lane, *self._at[route, lane]) for route in routes for lane in LANES if (route, lane) in self._at]
         near = self._near([share for _, _, share, _ in at], 2 * max(PASSED, want))
         columns = [array(column) for column in zip(*at, strict=True)] or ["{}"] * 4
@@ -79,14 +79,14 @@ class Turns:
         Immediate retries are bounded so that blocked work cannot cause a busy loop. The time returned is the earliest
         reported by any claim in the series.
         """
-        if brought or not (info["more"] or self._in_vain):
-            self._in_vain, self._opens = 0, None
+        if brought or not (info["more"] or self._empty_claims):
+            self._empty_claims, self._opens = 0, None
         met = [at for at in (info["look_at"], self._opens) if at is not None]
         look_at = min(met, default=None)
-        if info["more"] and not brought and self._in_vain < IN_VAIN:
-            self._in_vain, self._opens = self._in_vain + 1, look_at
+        if info["more"] and not brought and self._empty_claims < IN_VAIN:
+            self._empty_claims, self._opens = self._empty_claims + 1, look_at
             return True, look_at
-        self._in_vain, self._opens = 0, None
+        self._empty_claims, self._opens = 0, None
         return bool(info["more"] and brought), look_at
 
     def learn(self, info: dict[str, Any]) -> None:

@@ -16,7 +16,7 @@ from redrive.ledger.sqlite.tx import Tx
 from redrive.ledger.tables import destinations as registry
 
 
-class _Line(NamedTuple):
+class _Queue(NamedTuple):
     """The queue that a limit applies to: a tenant, a handler, or one handler, destination and tenant together."""
 
     gate: Gate
@@ -32,10 +32,10 @@ def admit(tx: Tx, now: int, made: Iterable[tuple[NewDelivery, int]]) -> Refusal 
     """
     if not tx.rows(sql("ceilings"))[0][0]:
         return None
-    lines: dict[_Line, list[tuple[NewDelivery, int]]] = {}
+    lines: dict[_Queue, list[tuple[NewDelivery, int]]] = {}
     known: dict[Gate, tuple[int, int] | None] = {}
     for item, seq in made:
-        for line in _lines(item):
+        for line in _queues(item):
             if line.gate not in known:
                 rows = tx.rows(sql("ceiling"), (int(line.gate.kind), line.gate.name))
                 known[line.gate] = (rows[0][0], rows[0][1]) if rows else None
@@ -50,7 +50,7 @@ def admit(tx: Tx, now: int, made: Iterable[tuple[NewDelivery, int]]) -> Refusal 
             continue
         if when_full == WhenFull.REFUSE:
             return _refused(tx, now, line, ceiling, before, needed)
-        called = _called(tx, line.gate)
+        called = _display_name(tx, line.gate)
         for number, (_, seq) in enumerate(own):
             if before + number >= ceiling:
                 flags.append((seq, admission.flag_reason(line.gate, called, ceiling, before + number)))
@@ -67,13 +67,13 @@ def count_refused(tx: Tx, path: str) -> None:
         tx.run(sql("rejection_count"), (TooMuchWaiting.code, 1))
 
 
-def _lines(item: NewDelivery) -> Iterator[_Line]:
-    yield _Line(Gate(GateKind.TENANT, item.tenant), tenant=item.tenant)
-    yield _Line(Gate(GateKind.DESTINATION, item.destination), item.handler, item.tenant)
-    yield _Line(Gate(GateKind.HANDLER, item.handler), item.handler)
+def _queues(item: NewDelivery) -> Iterator[_Queue]:
+    yield _Queue(Gate(GateKind.TENANT, item.tenant), tenant=item.tenant)
+    yield _Queue(Gate(GateKind.DESTINATION, item.destination), item.handler, item.tenant)
+    yield _Queue(Gate(GateKind.HANDLER, item.handler), item.handler)
 
 
-def _waiting(tx: Tx, line: _Line, item: NewDelivery, most: int) -> int:
+def _waiting(tx: Tx, line: _Queue, item: NewDelivery, most: int) -> int:
     """Count the waiting deliveries in a queue, stopping at ``most``."""
     kind = line.gate.kind
     versions = admission.versions_of(item.envelope_version)
@@ -100,17 +100,17 @@ def _waiting(tx: Tx, line: _Line, item: NewDelivery, most: int) -> int:
     return found
 
 
-def _refused(tx: Tx, now: int, line: _Line, ceiling: int, waiting: int, needed: int) -> Refusal:
+def _refused(tx: Tx, now: int, line: _Queue, ceiling: int, waiting: int, needed: int) -> Refusal:
     gate = line.gate
     destination = gate.name if gate.kind is GateKind.DESTINATION else ""
     closed = tx.rows(sql("closed_until"), (now, line.handler, destination, line.tenant))[0][0]
     tenant = None if gate.kind is GateKind.HANDLER else line.tenant
     done, since = tx.rows(sql("room"), (tenant, now - admission.WINDOW_US, now))[0]
-    called = _called(tx, gate)
+    called = _display_name(tx, gate)
     return admission.refused(gate, called, ceiling, waiting, needed, now, closed or 0, done, now - (since or now))
 
 
-def _called(tx: Tx, gate: Gate) -> str:
+def _display_name(tx: Tx, gate: Gate) -> str:
     """Return the display name of a limit scope, resolving a destination ID to its name."""
     found = registry.find(tx, gate.name) if gate.kind is GateKind.DESTINATION else None
     return gate.name if found is None else found.name

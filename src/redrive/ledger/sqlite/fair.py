@@ -108,7 +108,7 @@ class Choice:
         self._hops = 0
         self._barred: set[int] = set()
         """Routes whose handler is blocked or at its limit."""
-        self._met: dict[tuple[int, int, int, int], _Flow] = {}
+        self._candidates: dict[tuple[int, int, int, int], _Flow] = {}
         self._idle: list[tuple[int, int, int, int]] = []
         """Active flows with no due deliveries."""
         self._short: list[tuple[int, int, int, int]] = []
@@ -119,7 +119,7 @@ class Choice:
         self.solo = False
 
     @property
-    def _far(self) -> int:
+    def _max_hops(self) -> int:
         """The maximum number of tenants and flows to examine."""
         return HOPS if self._gated else HOPS + self._want
 
@@ -167,7 +167,7 @@ class Choice:
                     break
                 flow = _Flow(seq, 0, seqs=[seq])
                 if self._gated:
-                    self._judge([flow])
+                    self._load_limits([flow])
                 self._take(flow, 1)
             if self._rest <= 0 or self.gating.bar == GateKind.ALL:
                 break
@@ -204,7 +204,7 @@ class Choice:
         last, left = self._turns.at.get(line, (-1, 0))
         begin = last - (left > 0)  # resume an unfinished turn
         spread = min(SPREAD if self._gated else WIDE, whole)
-        at, held, unseen, until = None, False, False, self._hops + self._far - HOPS // 2
+        at, held, unseen, until = None, False, False, self._hops + self._max_hops - HOPS // 2
         least = max(1, whole // (SPREAD if self._gated else WIDE))
         for step, (shares, circle) in enumerate(self._circle(line, begin, spread, least)):
             if not (circle or left or self._gated or self.seqs):
@@ -316,16 +316,16 @@ class Choice:
         flows = []
         for (share, _, _, seqs), own in zip(shares, found, strict=True):
             for number in own[:most]:
-                flow = self._meet(line, share, number)
+                flow = self._candidate(line, share, number)
                 flow.several = seqs is None
                 if seqs is not None and not flow.taken:
                     flow.seqs, flow.read = seqs, least
                 flows.append(flow)
         return flows, any(len(own) > most for own in found)
 
-    def _meet(self, line: Line, share: int, flow: int) -> _Flow:
+    def _candidate(self, line: Line, share: int, flow: int) -> _Flow:
         key = (*line, share, flow)
-        return self._met.get(key) or self._met.setdefault(key, _Flow(share, flow))
+        return self._candidates.get(key) or self._candidates.setdefault(key, _Flow(share, flow))
 
     def _walk(self, line: Line, end: int) -> None:
         """Scan all flows for deliveries to claim, resuming where the previous scan stopped."""
@@ -334,7 +334,7 @@ class Choice:
             walk.origin, walk.around, walk.look_at = walk.at, False, None
         before, complete = len(self.seqs), False
         while len(self.seqs) < end and self.gating.bar is None and not complete:
-            if self._hops >= self._far:
+            if self._hops >= self._max_hops:
                 self.cut = True
                 break
             places: list[Place] = [(s, f) for s, f in self._answer("fair_walk", (*line, *walk.at, 2 * SPREAD))]
@@ -347,7 +347,7 @@ class Choice:
                 within = [place for place in places if place <= walk.origin]
                 complete, places = complete or len(within) < len(places), within
             walk.at = BEGINNING if ended else places[-1] if places else walk.at
-            there = [self._meet(line, *place) for place in places]
+            there = [self._candidate(line, *place) for place in places]
             self._weigh(line, there)
             fit = [flow for flow in there if not (flow.closed or flow.denied or (flow.read and not flow.seqs))]
             for flow in fit:
@@ -383,9 +383,9 @@ class Choice:
             for flow in new:
                 flow.quota = 1
             self._read(line, new)
-            self._judge([flow for flow in new if flow.seqs])
+            self._load_limits([flow for flow in new if flow.seqs])
 
-    def _judge(self, flows: Sequence[_Flow]) -> None:
+    def _load_limits(self, flows: Sequence[_Flow]) -> None:
         heads = [flow.seqs[0] for flow in flows]
         left_out = self._answer("fair_without", (json.dumps(heads), self._without)) if self._without else ()
         for flow, own in zip(flows, self.gating.over(heads), strict=True):

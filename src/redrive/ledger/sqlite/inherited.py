@@ -40,8 +40,8 @@ def hold_inherited_locks(path: Path) -> None:
 
     This has no effect if no connection was inherited.
     """
-    for file, (length, start) in ((path, _FILE), (_memory_of(path), _MEMORY)):
-        for handle in _open_on(file):
+    for file, (length, start) in ((path, _FILE), (_shm_path(path), _MEMORY)):
+        for handle in _descriptors(file):
             with contextlib.suppress(OSError):  # another process is about to delete the file
                 fcntl.lockf(handle, fcntl.LOCK_SH | fcntl.LOCK_NB, length, start)
 
@@ -53,7 +53,7 @@ def check_inherited(path: Path) -> None:
     stale if the parent has closed the database since the fork.
     """
     hold_inherited_locks(path)
-    if Path(_HANDLES).is_dir() and not _open_on(_memory_of(path)):
+    if Path(_HANDLES).is_dir() and not _descriptors(_shm_path(path)):
         raise LedgerError(f"ledger {path}: this process was forked while a connection to it was open", hint=INSTEAD)
 
 
@@ -83,18 +83,18 @@ def _writer(path: Path) -> int | None:
     """Return the PID holding the write lock, :data:`NOBODY` if it is free, or None if unknown (as outside Linux)."""
     if not hasattr(fcntl, "F_OFD_GETLK") or struct.calcsize("P") != 8:
         return None
-    for handle in _open_on(_memory_of(path)):
+    for handle in _descriptors(_shm_path(path)):
         asked = struct.pack(_FLOCK, fcntl.F_WRLCK, os.SEEK_SET, _WRITER, 1, 0)
         kind, _, _, _, owner = struct.unpack(_FLOCK, fcntl.fcntl(handle, fcntl.F_OFD_GETLK, asked))
         return NOBODY if kind == fcntl.F_UNLCK else int(owner)
     return None
 
 
-def _memory_of(path: Path) -> Path:
+def _shm_path(path: Path) -> Path:
     return path.with_name(path.name + "-shm")
 
 
-def _open_on(file: Path) -> list[int]:
+def _descriptors(file: Path) -> list[int]:
     """Return this process's open file descriptors for ``file``."""
     try:
         wanted = file.stat()

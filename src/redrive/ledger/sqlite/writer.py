@@ -37,12 +37,12 @@ Operation = Callable[[RawTx, int], T]
 """Receives the open transaction and its ledger time (microseconds UTC)."""
 
 _GROUP: Final = 64
-_TURN_S: Final = 0.1
+_LOCK_WAIT_S: Final = 0.1
 """Seconds per wait for the write lock. Kept short because this process cannot fork during the wait."""
 _CHECKPOINT_BYTES: Final = 32 * 1024 * 1024
 _CHECKPOINT_COMMITS: Final = 32
 """Number of commits between checks of the WAL size."""
-_OFTEN_VAIN: Final = frozenset({"reserve", "extend", "reap"})
+_POLLING: Final = frozenset({"reserve", "extend", "reap"})
 """Polling operations, which are rolled back instead of committed if they changed only the clock."""
 _log = logging.getLogger("redrive.ledger")
 
@@ -236,7 +236,7 @@ class Writer:
             conn, self._conn = self._conn, None
             if conn is None:
                 conn = connect_ledger(self._path)
-                conn.execute(f"PRAGMA busy_timeout = {round(1000 * min(_TURN_S, connecting.BUSY_TIMEOUT_S))}")
+                conn.execute(f"PRAGMA busy_timeout = {round(1000 * min(_LOCK_WAIT_S, connecting.BUSY_TIMEOUT_S))}")
             try:
                 yield conn
             finally:
@@ -264,7 +264,7 @@ class Writer:
         else:
             for job in jobs:
                 self._in_savepoint(conn, tx, job, now)
-        changed = conn.total_changes > before or not _OFTEN_VAIN.issuperset(job.point for job in jobs)
+        changed = conn.total_changes > before or not _POLLING.issuperset(job.point for job in jobs)
         if changed:
             for job in jobs:
                 if job.error is None:
