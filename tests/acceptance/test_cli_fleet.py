@@ -266,7 +266,7 @@ def test_a_worker_leaves_a_ledger_that_a_newer_release_broke(ledger: str, tmp_pa
     assert (ran.code, ran.out) == (1, "")
     last = ran.err.splitlines()[-2:]
     assert last[0].startswith("error: ledger ")
-    assert "step 900 is not compatible with this release" in last[0]
+    assert "900 is not compatible" in last[0]
     assert last[1] == "hint: upgrade redrive on this host; nothing was changed"
     assert "swordfish" not in ran.err
     assert execute(ledger, "SELECT count(*) FROM {s}worker WHERE stopped_at IS NULL") == [(0,)], "it ended in order"

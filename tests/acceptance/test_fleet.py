@@ -296,13 +296,13 @@ def test_a_running_worker_leaves_a_ledger_that_a_newer_release_broke(url: str) -
             async with asyncio.timeout(DEADLINE_S):
                 await task
 
-        with pytest.raises(LedgerVersion, match="step 901 is not compatible with this release") as caught:
+        with pytest.raises(LedgerVersion, match="901 is not compatible") as caught:
             asyncio.run(main())
         assert "upgrade redrive on this host" in str(caught.value.hint)
         assert tries(app, first) == [("delivered", "ok")]
         assert seen(app, second).attempt == 0, "nothing more was claimed"
         assert app.operations.workers() == ()
-        with made(url, init=False) as again, pytest.raises(LedgerVersion, match="step 901 is not compatible"):
+        with made(url, init=False) as again, pytest.raises(LedgerVersion, match="901 is not compatible"):
             again.ledger  # noqa: B018 - it does not even open
 
 

@@ -96,7 +96,7 @@ def test_a_ledger_with_a_newer_breaking_step_is_refused_unchanged(
     known(monkeypatch, FIRST)
     before = dump(tmp_path)
     for act in (SqliteLedger, create):
-        with pytest.raises(LedgerVersion, match="schema 2; step 2 is not compatible") as caught:
+        with pytest.raises(LedgerVersion, match="schema 2; migration 2 is not compatible") as caught:
             act(url(tmp_path), ENVIRONMENT)
         assert caught.value.hint is not None
         assert "upgrade redrive" in caught.value.hint
@@ -246,7 +246,7 @@ def test_a_running_release_notices_a_breaking_step_and_no_other(
         create(url(tmp_path), ENVIRONMENT, finish=True)
         rules.check_running(RawTx(conn), "here")
         known(monkeypatch, FIRST)
-        with pytest.raises(LedgerVersion, match="ledger here has schema 3; step 3 is not compatible"):
+        with pytest.raises(LedgerVersion, match="ledger here has schema 3; migration 3 is not compatible"):
             rules.check_running(RawTx(conn), "here")
 
 
