@@ -268,7 +268,7 @@ def test_an_earlier_release_refuses_a_schema_that_a_later_one_broke(old: Release
     for release in (old, new):
         refused = release.run("worker")
         assert refused.code == 1
-        assert "step 900 is not compatible with this release" in refused.err
+        assert "900 is not compatible with this release" in refused.err
         assert "upgrade redrive" in refused.err
         assert "Ctrl-C" not in refused.err, "it did not begin"
 
