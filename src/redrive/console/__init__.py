@@ -1,8 +1,8 @@
-"""The operator console: pages over the use-cases, as an ASGI application that stands alone or is mounted in another::
+"""The operator console, an ASGI application that runs on its own or mounted in another application::
 
     api.mount("/redrive", Console(app))
 
-It needs the extra ``redrive[console]``.
+Requires the ``redrive[console]`` extra.
 """
 
 from redrive.console.application import Console as Console

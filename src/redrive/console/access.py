@@ -1,4 +1,4 @@
-"""Who may come in: sessions, the origin of what is posted, and the headers of every answer."""
+"""Console security: sessions, CSRF protection and response headers."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 MOST_POSTED: Final = 65_536
 TOKEN: Final = "token"  # noqa: S105 - a name
-"""The field of a form that somebody signs in with."""
+"""Name of the sign-in form's token field."""
 _FIELDS: Final = 100
 _WRONG_A_MINUTE: Final = 10
 _HEADERS: Final = {
@@ -41,7 +41,7 @@ _HEADERS: Final = {
 
 
 def guarded(send: Send) -> Send:
-    """Add the headers that every answer has, but where it has its own."""
+    """Wrap ``send`` to add the security headers that a response does not set itself."""
 
     async def sending(message: Message) -> None:
         if message["type"] == "http.response.start":
@@ -54,7 +54,7 @@ def guarded(send: Send) -> Send:
 
 
 class Access:
-    """The door. ``origin`` is the console's public address, where a proxy in front of it changes the Host header."""
+    """Authentication and CSRF checks. ``origin`` is the console's public URL if a proxy rewrites the Host header."""
 
     def __init__(self, app: Redrive, resolve_actor: ResolveActor | None, origin: str | None) -> None:
         self._app = app
@@ -66,17 +66,17 @@ class Access:
 
     @property
     def guests(self) -> bool:
-        """Whether the application around the console says who asks."""
+        """Whether the host application authenticates users."""
         return self._resolve is not None
 
     @property
     def cookie(self) -> str:
-        """The session's: browsers keep one jar for all ports of a host, and each ledger has sessions of its own."""
+        """The session cookie's name. It is unique per ledger, because browsers share cookies across ports."""
         name = f"{opening.where(self._app.url)} {self._app.environment}"
         return f"redrive_session_{hashlib.sha256(name.encode()).hexdigest()[:8]}"
 
     async def actor(self, request: Request) -> Actor | None:
-        """Who asks; None: nobody who is known."""
+        """Return the authenticated user, or None."""
         if self._resolve is not None:
             return await resolved(self._resolve, request)
         secret = request.cookies.get(self.cookie)
@@ -88,14 +88,11 @@ class Access:
             return None
 
     def holder(self, session: str) -> Actor:
-        """Whose a session is. Raises :class:`Unauthenticated`."""
+        """Return the user that owns a session. Raises :class:`Unauthenticated` for an invalid session."""
         return self._app.tokens.actor(session, source="console")
 
     async def check_page(self, request: Request, doing: str) -> None:
-        """Raises :class:`Forbidden` unless one of the console's own pages posts this.
-
-        The audit has that.
-        """
+        """Reject a cross-site POST with :class:`Forbidden` and record it in the audit log."""
         if from_own_page(request.headers, self.origin):
             return
         sent = request.headers.get("origin", "")
@@ -104,13 +101,18 @@ class Access:
         raise Forbidden("another site sent this", param="origin", hint="do it from the console's own page")
 
     async def put_on_record(self, actor: Actor | None, doing: str, why: str) -> None:
-        """Tell the audit of a refusal that anybody can cause: one entry a minute at most. None: nobody who is known."""
+        """Audit a denial that anyone can trigger, at most once a minute. ``actor`` is None if unauthenticated."""
         with contextlib.suppress(LedgerError):
             await run_in_threadpool(self._strangers.tell, actor or Actor("nobody", Role.VIEWER, "console"), doing, why)
 
     def sign_in(self, request: Request, secret: str) -> str:
-        """A session for a token or a link. Raises :class:`Unauthenticated`, and after ten wrong ones in a minute from
-        one address :class:`TooMuchWaiting`. A right one always opens: behind a proxy everybody has the same address.
+        """Exchange a token or sign-in link for a session secret.
+
+        A valid secret is never rate limited, because all clients behind a proxy share one address.
+
+        Raises:
+            Unauthenticated: The secret is invalid.
+            TooMuchWaiting: The secret is invalid, and this address has already failed ten times this minute.
         """
         try:
             return self._app.tokens.sign_in(secret)
@@ -127,7 +129,7 @@ class Access:
             raise
 
     def remember(self, request: Request, response: Response, name: str, value: str, lasts_s: int) -> None:
-        """Set a cookie that only this console gets; an empty value takes it away."""
+        """Set a cookie scoped to the console's path. An empty value deletes the cookie."""
         response.set_cookie(
             name,
             value,
@@ -139,12 +141,12 @@ class Access:
         )
 
     def open_session(self, request: Request, response: Response, secret: str) -> None:
-        """Keep a session in the browser for as long as it can last."""
+        """Set the session cookie for the session's maximum lifetime."""
         self.remember(request, response, self.cookie, secret, SESSION // 1_000_000)
 
 
 async def read_form(request: Request) -> Mapping[str, str]:
-    """What a form posted. Raises :class:`InvalidInput` for what no form of the console posts."""
+    """Parse a URL-encoded form. Raises :class:`InvalidInput` if malformed, :class:`PayloadTooLarge` if too large."""
     if request.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/x-www-form-urlencoded":
         raise InvalidInput("that is not a form of the console", param="form")
     body = b""

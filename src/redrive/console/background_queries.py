@@ -1,4 +1,4 @@
-"""What takes longer than anybody waits for a page: done beside the requests, and once for all who ask for it."""
+"""Background execution of queries too slow for a page load. Identical concurrent requests share one task."""
 
 from __future__ import annotations
 
@@ -13,27 +13,29 @@ from redrive.errors import LedgerError
 from redrive.process.threads import DaemonExecutor
 
 QUICK: Final = 3_000
-"""Deliveries that are looked at, or planned, while somebody waits; more are beside the page."""
+"""Maximum number of deliveries inspected or planned during a request. Larger selections run in the background."""
 GOOD_S: Final = 600.0
-"""For how long a page is shown again without another look at very many."""
+"""Seconds for which a background result is reused."""
 _PER_SECOND: Final = 8_000
-"""About so many are looked at."""
+"""Approximate number of deliveries inspected per second."""
 _AT_ONCE: Final = 2
-"""Each keeps a connection to the ledger busy, and takes time from the requests; others wait for their turn."""
+"""Maximum number of concurrent previews. Each uses a ledger connection and competes with requests for CPU."""
 _KEPT: Final = 200
 _SWITCH_S: Final = 0.0005
-"""How long a thread may keep the interpreter from others meanwhile. A page asks the ledger many short questions, and
-waits for its turn after each: with Python's own 5 ms that would be most of its time.
+"""GIL switch interval while a task runs.
+
+A page makes many short queries and waits for the GIL after each. At Python's default of 5 ms, those waits would
+dominate its response time.
 """
 
 
 def takes_us(many: int) -> int:
-    """About how long it takes to look at so many deliveries, in microseconds."""
+    """Estimate the time to inspect ``many`` deliveries, in microseconds."""
     return (many // _PER_SECOND + 1) * 1_000_000
 
 
 class Task:
-    """Something that is being done, or was. ``about`` is what is known of it before it ends."""
+    """A running or finished task. ``about`` holds metadata that is available before the result."""
 
     def __init__(self, about: Any) -> None:
         self.about = about
@@ -42,31 +44,31 @@ class Task:
 
     @property
     def done(self) -> bool:
-        """Whether it has ended, well or not."""
+        """Whether the task has finished, successfully or not."""
         return self._future.done()
 
     @property
     def age_s(self) -> float:
-        """Seconds since it ended; 0 while it has not."""
+        """Seconds since the task finished, or 0 if it has not."""
         return time.monotonic() - self._ended if self.done else 0.0
 
     @property
     def failed(self) -> bool:
-        """Whether it has ended with an error."""
+        """Whether the task raised an exception."""
         return self.done and self._future.exception() is not None
 
     @property
     def lost(self) -> LedgerError | None:
-        """The ledger's error that it has ended with: it may succeed when somebody tries again."""
+        """The ledger error that the task raised, if any. A retry may succeed."""
         error = self._future.exception() if self.done else None
         return error if isinstance(error, LedgerError) else None
 
     def result(self) -> Any:
-        """What came of it, or the error that it ended with. Blocks until then."""
+        """Wait for the task, then return its result or raise its exception."""
         return self._future.result()
 
     def run(self, do: Callable[[], Any]) -> None:
-        """Do it, in this thread."""
+        """Run the task in the calling thread."""
         try:
             found = do()
         except BaseException as exc:
@@ -78,7 +80,7 @@ class Task:
 
 
 class Late:
-    """The tasks of one console. Whatever has the same name is the same task."""
+    """A console's background tasks, deduplicated by name."""
 
     def __init__(self) -> None:
         self._looks = DaemonExecutor(_AT_ONCE, "redrive-console-looks")
@@ -89,7 +91,7 @@ class Late:
         self._usual_s = 0.0
 
     def find(self, name: Hashable) -> Task | None:
-        """The newest task of a name, under way or ended."""
+        """Return the newest task with this name, running or finished."""
         return self._known.get(name)
 
     def begin(
@@ -102,20 +104,26 @@ class Late:
         beside: bool = True,
         decided: bool = False,
     ) -> Task:
-        """The task that is under way by the first of its names, or has ended well within ``good_s``; else a new one.
+        """Start a task, or return a running or recently successful one with the same name.
 
-        It is also found by all its other names. Without ``beside`` a new one is done before this returns: it is quick.
-        What somebody has ``decided`` waits for nobody's looks, and is done one by one.
+        Args:
+            names: Keys under which :meth:`find` returns the task. The first is used for deduplication.
+            do: The function to run.
+            about: Metadata stored on the task.
+            good_s: Seconds for which a successful result is reused.
+            beside: Whether to run in the background. If false, a new task finishes before this method returns.
+            decided: Whether the task makes changes. Such tasks have their own serial queue, so previews cannot delay
+                them.
         """
         with self._lock:
             found = self._known.get(names[0])
             if found is not None and (not found.done or (found.age_s < good_s and not found.failed)):
                 return found
             made = Task(about)
-            if beside:  # before it is known: what cannot begin must not seem to be under way
+            if beside:  # submit before registering, so that a task that fails to start never appears to be running
                 (self._decisions if decided else self._looks).submit(self._run, made, do)
             for name in names:
-                self._known.pop(name, None)  # so that it is the last again
+                self._known.pop(name, None)  # move the name to the end of the eviction order
                 self._known[name] = made
             for name in [name for name, task in self._known.items() if task.done][: max(0, len(self._known) - _KEPT)]:
                 del self._known[name]

@@ -1,4 +1,4 @@
-"""Bars and lines: lengths as SVG attributes, since no style may stand in a page."""
+"""Chart geometry, expressed as SVG attributes because the Content Security Policy forbids inline styles."""
 
 from __future__ import annotations
 
@@ -11,51 +11,51 @@ from redrive.domain.release import Progress
 from redrive.insight.destination_health import Slice
 
 _PRECISE_US: Final = 600_000_000
-"""The axis of a shorter time has seconds."""
+"""Ranges shorter than this show seconds on the axis."""
 _PACE_US: Final = 10_000_000
 _PACED: Final = 36
 _LEAST: Final = 12
-"""How many bars of 10 s a redrive's picture has: at most, and at least."""
+"""Minimum number of 10-second bars in a replay chart. ``_PACED`` is the maximum."""
 _TEXT: Final = 60.0
-"""Per cent of the width beyond which a mark's text stands at its left."""
+"""Position, in percent of the width, beyond which a marker's label moves to its left."""
 
 
 class Bars(NamedTuple):
-    """How attempts ended over time."""
+    """A stacked bar chart of attempt outcomes over time."""
 
     slots: int
     most: int
-    """The highest bar."""
+    """Number of attempts in the tallest bar."""
     good: str
     bad: str
     unsure: str
-    """Each a path in a box of ``slots`` by 100."""
+    """Like ``good`` and ``bad``, an SVG path in a view box of ``slots`` by 100."""
     axis: tuple[str, ...]
     every_us: int
-    """What one bar stands for."""
+    """Time covered by one bar, in microseconds."""
     mark: float | None
-    """Where something happened, in per cent of the width."""
+    """Position of the event marker, in percent of the width."""
     line: float | None
-    """How far from the top what was planned is, in per cent of the bars' height."""
+    """Distance of the planned-rate line from the top, in percent of the height."""
 
     @property
     def left(self) -> bool:
-        """Whether the mark's text stands at its left."""
+        """Whether the marker's label is on its left."""
         return self.mark is not None and self.mark > _TEXT
 
 
 class Lines(NamedTuple):
-    """How long attempts took over time."""
+    """A line chart of attempt duration over time."""
 
     slots: int
     most_us: int
     median: str
     high: str
-    """Each the points of a line; the second is what 95 of 100 stay below."""
+    """SVG points of the p95 line. ``median`` has the same format."""
 
 
 def bars(slices: Sequence[Slice], now: int, mark_at: int | None = None, planned: int = 0) -> Bars:
-    """The bars of slices, a mark at a time, and a line at the number that was planned for each."""
+    """Build a bar chart, with an optional marker at ``mark_at`` and a line at ``planned`` attempts per bar."""
     most = max([planned, *(one.succeeded + one.failed + one.in_doubt for one in slices)])
     paths: list[list[str]] = [[], [], []]
     for index, one in enumerate(slices):
@@ -81,7 +81,7 @@ def _short(at: int, now: int, *, precise: bool) -> str:
 
 
 def pace(went_out: Sequence[tuple[int, bool]], since: int, now: int, rate: Rate) -> Bars:
-    """What went out in every 10 s, against the rate that was planned."""
+    """Chart the deliveries replayed per 10 seconds against the planned rate."""
     begin = max(since, now - _PACED * _PACE_US)
     count = max(_LEAST, -(-(now - begin) // _PACE_US))
     parts = [[0, 0] for _ in range(count)]
@@ -93,7 +93,7 @@ def pace(went_out: Sequence[tuple[int, bool]], since: int, now: int, rate: Rate)
 
 
 def lines(slices: Sequence[Slice]) -> Lines | None:
-    """The lines of slices; None where nothing was attempted."""
+    """Build the duration chart, or return None if there were no attempts."""
     most = max((one.most_us for one in slices if one.most_us is not None), default=None)
     if not most:
         return None
@@ -101,7 +101,7 @@ def lines(slices: Sequence[Slice]) -> Lines | None:
     def points(name: str) -> str:
         found = [(index, getattr(one, name)) for index, one in enumerate(slices)]
         shown = [(index, f"{100 - 80 * us / most:.4g}") for index, us in found if us is not None]
-        if len(shown) == 1:  # a line needs two ends
+        if len(shown) == 1:  # a line needs two points
             return f"{shown[0][0]},{shown[0][1]} {shown[0][0] + 1},{shown[0][1]}"
         return " ".join(f"{index}.5,{height}" for index, height in shown)
 
@@ -109,7 +109,7 @@ def lines(slices: Sequence[Slice]) -> Lines | None:
 
 
 def portions(progress: Progress) -> list[tuple[str, float, float]]:
-    """The parts of a redrive's bar: class, where it begins and how wide it is, in per cent."""
+    """Return the segments of a replay's progress bar as (CSS class, start, width), in percent."""
     parts = {
         "f-ok": progress.delivered,
         "f-run": progress.under_way,

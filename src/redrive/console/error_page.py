@@ -1,4 +1,4 @@
-"""The page that says what went wrong. Where the ledger fails it reads nothing from it, and lets people halt."""
+"""Error pages. During a ledger outage they render without the ledger and still offer to halt replays."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ _TITLE = "It did not work"
 
 
 def refused(asked: Asked, failure: RedriveError) -> Response:
-    """Why there is no such page, or why it cannot be shown now."""
+    """Render the page for an expected error, such as a missing object or a ledger outage."""
     if isinstance(failure, LedgerError):
         number = secrets.token_hex(6)
         _log.warning("request %s: %s", number, failure.message)
         return _bare(asked, failure.http_status, failure=failure, number=number, posted=False)
     if isinstance(asked, Visit):
-        with contextlib.suppress(LedgerError):  # which has begun to fail
+        with contextlib.suppress(LedgerError):  # the ledger may have failed since the original error
             response = asked.page("error.html", "", _TITLE, framed=True, failure=failure, ledger=False)
             response.status_code = failure.http_status
             return response
@@ -32,14 +32,14 @@ def refused(asked: Asked, failure: RedriveError) -> Response:
 
 
 def defect(visit: Visit, exc: Exception, *, posted: bool) -> Response:
-    """Something that nobody expected; the log has it, under the number that the page shows."""
+    """Log an unexpected exception and render a 500 page with the log entry's request ID."""
     number = secrets.token_hex(6)
     _log.exception("request %s: unexpected %s", number, type(exc).__name__)
     return _bare(visit, 500, failure=None, number=number, posted=posted)
 
 
 def _bare(asked: Asked, status: int, **facts: object) -> Response:
-    """In the frame, where it is known who asks, but for what would have to be read."""
+    """Render an error page without querying the ledger. Signed-in users still get the navigation."""
     asked.error = None
     known = {"ledger": True, "framed": isinstance(asked, Visit), "operator": True, **facts}
     if isinstance(asked, Visit):
@@ -49,7 +49,7 @@ def _bare(asked: Asked, status: int, **facts: object) -> Response:
 
 
 def _now(visit: Visit) -> int:
-    """Ledger time; or this machine's, where the ledger cannot even be opened."""
+    """Return ledger time, or the local time if the ledger cannot be opened."""
     try:
         return visit.now
     except LedgerError:

@@ -1,4 +1,4 @@
-"""What a page's address chooses: filters and times, so that every view can be sent to somebody."""
+"""Filters and time ranges, kept in the query string so that every view can be shared as a link."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ _FIELDS: Final = {
     "doubt": "ambiguous",
     "redrive": "redrive",
 }
-"""What addresses call the fields of a filter."""
+"""Query parameter names mapped to filter fields."""
 _SAID: Final = {*_FIELDS.values(), "state", "doubts_settled", "generations"}
-"""Fields of a redrive's choice that its address says, or that are the same or said anew for each plan."""
+"""Selection fields that a URL can express, that are constant, or that each plan sets again."""
 Filters = TypeVar("Filters", DeadFilter, DeliveryFilter)
 
 
 def past(asked: Asked, name: str, now: int) -> int | None:
-    """A time in the past, as ``3h`` or in ISO 8601, in microseconds UTC."""
+    """Parse a parameter such as ``3h`` (ago) or an ISO 8601 time into UTC microseconds."""
     text = asked.given(name)
     if text is None:
         return None
@@ -53,20 +53,20 @@ def past(asked: Asked, name: str, now: int) -> int | None:
 
 
 def between(asked: Asked) -> dict[str, str] | None:
-    """The two ends of a time that a form has, as an address takes them: ``since`` and ``until``. None: it has none."""
+    """Convert a form's custom time range to ``since`` and ``until`` parameters. Return None if it is empty."""
     ends = {"since": asked.given("from"), "until": asked.given("to")}
     found = {name: text for name, text in ends.items() if text is not None}
     return {name: text if text.endswith("Z") else f"{text}Z" for name, text in found.items()} or None
 
 
 def destination(visit: Visit) -> str | None:
-    """The destination that is asked for, as the ledger has it."""
+    """Return the destination filter in the form stored in the ledger."""
     text = visit.given("destination")
     return NO_DESTINATION if text == NOWHERE else text
 
 
 def redrive(visit: Visit) -> str | None:
-    """The redrive whose deliveries are asked for. Raises :class:`NotFound`, also for one of others' work."""
+    """Return the replay ID to filter by. Raises :class:`NotFound` if it is missing or not visible to the user."""
     text = visit.given("redrive")
     return None if text is None else visit.app.plans.show(text, actor=visit.actor).id
 
@@ -78,7 +78,7 @@ def check_posted(visit: Visit) -> None:
 
 
 def dead_filter(visit: Visit) -> DeadFilter:
-    """The dead letters that are asked for."""
+    """Build a dead-letter filter from the request."""
     return DeadFilter(
         tenant=visit.tenant,
         scope=visit.given("scope"),
@@ -96,22 +96,22 @@ def dead_filter(visit: Visit) -> DeadFilter:
 
 
 def doubt(visit: Visit) -> bool | None:
-    """Whether only what is in doubt is asked for, or only what is not."""
+    """Return True to select only unknown outcomes, False to exclude them, or None for no filter."""
     text = visit.given("doubt")
     return None if text is None else text != "0"
 
 
 def query(visit: Visit) -> dict[str, str]:
-    """The same, as it goes into another address."""
+    """Return the request's filter parameters, for use in links."""
     return {name: text for name in _FIELDS if (text := visit.given(name)) is not None}
 
 
 def as_query(visit: Visit, redrive: RedriveView) -> dict[str, str] | None:
-    """What a redrive was made of, as it goes into an address; None where no address says just that."""
+    """Convert a replay's selection to query parameters. Return None if a URL cannot express it exactly."""
     chosen, sample = redrive.selection, redrive.shown.get("sample")
     if chosen.get("deliveries") == 1 and sample:
         return {"delivery": sample[0]}
-    itself = {"event_types": list(visit.event_types or ())}  # which every address says of whoever may see these alone
+    itself = {"event_types": list(visit.event_types or ())}  # implicit in every request by a restricted user
     if any(value != itself.get(field) for field, value in chosen.items() if field not in _SAID):
         return None
     found = {name: chosen[field] for name, field in _FIELDS.items() if field in chosen}
@@ -121,5 +121,5 @@ def as_query(visit: Visit, redrive: RedriveView) -> dict[str, str] | None:
 
 
 def without(filters: Filters, name: str) -> Filters:
-    """A filter less what an address says under ``name``."""
+    """Return a copy of the filter without the condition for the query parameter ``name``."""
     return replace(filters, **{_FIELDS[name]: None})

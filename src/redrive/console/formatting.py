@@ -1,4 +1,4 @@
-"""Values as pages say them: times with their distance, counts, and the sign and the words of each state."""
+"""Display formatting for times, counts and status badges."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _INSTANT: Final = re.compile(r"(\d{4}-\d\d-\d\d)[ T](\d\d:\d\d)(:\d\d)(?:\.\d+)?
 
 
 class Sign(NamedTuple):
-    """An icon, its tone, and the word beside it."""
+    """A status badge: icon, colour class and label."""
 
     icon: str
     tone: str
@@ -98,7 +98,7 @@ SKIPPED: Final[Mapping[str, str]] = {
 
 
 def clock(us: int, now: int, digits: int = 0) -> str:
-    """``03:16:04``, with ``digits`` of its fraction; another day's with the date, ``2026-08-19 09:12``."""
+    """Format a time as ``03:16:04`` with ``digits`` decimals, or as ``2026-08-19 09:12`` if not today."""
     text = iso(us)
     if us // DAY != now // DAY:
         return text[:16].replace("T", " ")
@@ -106,7 +106,7 @@ def clock(us: int, now: int, digits: int = 0) -> str:
 
 
 def stamp(us: int, now: int) -> str:
-    """To the millisecond, for timelines; another day's as ``30 Jul 22:41``."""
+    """Format a timeline time to the millisecond, or as ``30 Jul 22:41`` if not today."""
     if us // DAY == now // DAY:
         return clock(us, now, 3)
     moment = _EPOCH + timedelta(microseconds=us)
@@ -114,19 +114,19 @@ def stamp(us: int, now: int) -> str:
 
 
 def dated(text: str, now: int) -> str:
-    """What the ledger says, with its instants as pages have them: a date only where it is not today."""
+    """Shorten the timestamps in a message, omitting today's date."""
     today = iso(now)[:10]
     return _INSTANT.sub(lambda at: at[2] + at[3] if at[1] == today else f"{at[1]} {at[2]}", text)
 
 
 def minute(us: int, now: int) -> str:
-    """``01:52 UTC``, for sentences."""
+    """Format a time as ``01:52 UTC``."""
     text = clock(us, now)
     return f"{text[:5]} UTC" if len(text) == 8 else f"{text} UTC"
 
 
 def ago(us: int, now: int) -> str:
-    """``21 min ago``, ``in 51 s``, ``now``."""
+    """Format a time as ``21 min ago``, ``in 51 s`` or ``now``."""
     away = abs(us - now)
     if away < 1_000_000:
         return "now"
@@ -134,46 +134,46 @@ def ago(us: int, now: int) -> str:
 
 
 def tries_again(us: int, now: int) -> str:
-    """When a destination that is left alone is tried next: with the next delivery, if nothing waited at that time."""
+    """Describe when a blocked destination gets its next trial delivery."""
     return f"One delivery tries it again {ago(us, now)}" if us > now else "The next delivery tries it again"
 
 
 def machine(us: int) -> str:
-    """An instant for programs, to the millisecond."""
+    """Format a time as ISO 8601 with milliseconds."""
     return f"{iso(us)[:23]}Z"
 
 
 def number(value: int | Count) -> str:
-    """``1,236``, ``100,000+``."""
+    """Format a count as ``1,236``, or ``100,000+`` for a lower bound."""
     return str(value) if isinstance(value, Count) else f"{value:,}"
 
 
 def plural(count: int, noun: str) -> str:
-    """``1 delivery``, ``2 deliveries``."""
+    """Format a count with its noun: ``1 delivery``, ``2 deliveries``, ``2 replays``."""
     if count == 1:
         return f"1 {noun}"
     return f"{count:,} {noun[:-1]}ies" if noun.endswith("y") else f"{count:,} {noun}s"
 
 
 def lasting(us: int) -> str:
-    """A length of time without fractions of seconds, where there are any."""
+    """Format a duration, dropping fractions of a second from 10 seconds up."""
     return span(us if us < 10_000_000 else us - us % 1_000_000)
 
 
 def said(category: str | None, status: int | None = None) -> str:
-    """What a target did: ``answered 503``, ``did not answer in time``."""
+    """Describe a failure as a predicate: ``returned 503``, ``did not respond in time``."""
     if status is not None:
         return f"answered {status}"
     return _SAID.get(category or "", f"ended as {category}")
 
 
 def quoted(text: object) -> str:
-    """One word of a command."""
+    """Quote a shell argument."""
     return shlex.quote(str(text))
 
 
 def sentence(text: str) -> str:
-    """With a capital."""
+    """Capitalize the first letter."""
     return text[:1].upper() + text[1:]
 
 
@@ -187,7 +187,7 @@ FILTERS: Final = {
     "pair": lambda value: (value, value),
     "without": lambda query, name: {key: value for key, value in query.items() if key != name},
 }
-"""For templates. Those that need the time of the page are macros in ``parts.html``."""
+"""Jinja filters. Formatters that need the current time are macros in ``parts.html``."""
 FUNCTIONS: Final = {
     "clock": clock,
     "stamp": stamp,

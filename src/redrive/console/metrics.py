@@ -1,4 +1,4 @@
-"""``/metrics`` for Prometheus, to whoever may see everybody's work."""
+"""The Prometheus ``/metrics`` endpoint, which requires access to all tenants."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class Scraping:
-    """Prometheus has a token of its own; somebody who is signed in may look, too."""
+    """Serves metrics to clients with a bearer token or a console session."""
 
     def __init__(self, app: Redrive, access: Access, refusals: Refusals) -> None:
         self._app = app
@@ -29,7 +29,7 @@ class Scraping:
         self._scrapes = Scrapes(app.metrics)
 
     async def answer(self, request: Request) -> Response:
-        """The metrics, or why there are none."""
+        """Return the metrics or a plain-text error."""
         try:
             actor = await self._actor(request)
             return await run_in_threadpool(self._told, actor)

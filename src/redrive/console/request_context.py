@@ -1,4 +1,4 @@
-"""One request: what it asks for, who asks, and the page that answers it."""
+"""Request context: parameters, the current user, URL building and template rendering."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ if TYPE_CHECKING:
 THEME: Final = "redrive_theme"
 THEMES: Final = ("light", "dark")
 SEEN: Final = "seen-"
-"""What the names of those fields begin with that nobody fills in: they say what the page had shown."""
+"""Prefix of the hidden form fields that record the values that the page displayed."""
 _LISTED: Final = 300
-"""Destinations that a filter offers; others are found by their name."""
+"""Maximum number of destinations in a filter dropdown. The rest can be found by name."""
 
 
 @cache
 def assets() -> dict[str, tuple[str, bytes]]:
-    """The stylesheet and the script, with their types."""
+    """Load the stylesheet and script with their media types."""
     folder = files("redrive.console") / "static"
     kinds = {"console.css": "text/css", "console.js": "text/javascript"}
     return {name: (kind, (folder / name).read_bytes()) for name, kind in kinds.items()}
@@ -45,13 +45,13 @@ def assets() -> dict[str, tuple[str, bytes]]:
 
 @cache
 def edition() -> str:
-    """Changes whenever an asset does, so that browsers may keep each for good."""
+    """Return a hash of the assets for cache busting, so that browsers can cache them indefinitely."""
     return sha256(b"".join(content for _, content in assets().values())).hexdigest()[:12]
 
 
 @cache
 def templates() -> Environment:
-    """The pages. Whatever is put into one is text, and stays text."""
+    """Return the Jinja environment, with autoescaping enabled."""
     made = Environment(
         loader=PackageLoader("redrive.console"),
         autoescape=True,
@@ -65,7 +65,7 @@ def templates() -> Environment:
 
 
 class Asked:
-    """A request, whoever it is from. ``form`` is what was posted, by a form that stands on the page ``stands``."""
+    """A request that may be unauthenticated. ``form`` is the posted data, and ``stands`` the form's page path."""
 
     def __init__(self, app: Redrive, request: Request, form: Mapping[str, str], stands: str | None = None) -> None:
         self.app = app
@@ -73,31 +73,31 @@ class Asked:
         self.form = form
         self.stands = stands
         self.error: RedriveError | None = None
-        """Why what was posted was not done; the page says so, and keeps what was filled in."""
+        """The error that rejected the form. The page displays it and keeps the user's input."""
 
     @property
     def base(self) -> str:
-        """Where the console is mounted: a path without a slash at its end."""
+        """The console's mount path, without a trailing slash."""
         return str(self.request.scope.get("root_path", "")).rstrip("/")
 
     @property
     def carried(self) -> dict[str, str]:
-        """What every address that the page leads to says beside its own."""
+        """Query parameters added to every link on the page."""
         return {}
 
     def href(self, path: str, **query: object) -> str:
-        """An address in the console; what is None is left out of it."""
+        """Build a console URL, omitting parameters that are None."""
         given = self.carried | {name: str(value) for name, value in query.items() if value is not None}
         return self.base + quote(path) + (f"?{urlencode(given)}" if given else "")
 
     @property
     def asked(self) -> str:
-        """What was asked for, as a path in the console."""
+        """The requested path and query string, relative to the mount path."""
         return self._with_query(self.request.scope["path"].removeprefix(self.base) or "/")
 
     @property
     def here(self) -> str:
-        """The page that is shown, as a path in the console: where a form was refused, the one that it stands on."""
+        """The relative path of the displayed page. After a rejected POST, this is the page that has the form."""
         return self.asked if self.stands is None else self._with_query(self.stands)
 
     def _with_query(self, path: str) -> str:
@@ -105,30 +105,30 @@ class Asked:
         return quote(path) + (f"?{query}" if query else "")
 
     def back(self, path: str | None) -> str:
-        """A path in the console that somebody came from; anything else is its first page."""
+        """Return a safe redirect target: ``path`` if it is a local path, otherwise the overview page."""
         fine = path is not None and path.startswith("/") and not path.startswith("//") and "\\" not in path
         return self.base + (path if fine and path is not None and path.isprintable() else "/")
 
     @property
     def came_from(self) -> str | None:
-        """The console's page that led here, if the browser says so."""
+        """The referring console page, if the Referer header names one."""
         found = urlsplit(self.request.headers.get("referer", ""))
         if found.netloc != self.request.headers.get("host") or not found.path.startswith(f"{self.base}/"):
             return None
         return self.back(found.path.removeprefix(self.base) + (f"?{found.query}" if found.query else ""))
 
     def given(self, name: str) -> str | None:
-        """What was posted, or else asked for in the address, under a name; None for nothing and for ``all``."""
+        """Return a form field or else a query parameter. Return None if it is missing, empty or ``all``."""
         text = self.form.get(name, self.request.query_params.get(name, "")).strip()
         return None if text in ("", "all") else text
 
     @property
     def seen(self) -> dict[str, str]:
-        """What the page had shown that a form was filled in on, as the form says."""
+        """The values displayed when the form was filled in, from its hidden fields."""
         return {name.removeprefix(SEEN): text for name, text in self.form.items() if name.startswith(SEEN)}
 
     def render(self, template: str, *, status: int = 200, **facts: Any) -> HTMLResponse:
-        """A page."""
+        """Render a template with the common context."""
         theme = self.request.cookies.get(THEME)
         known = {
             "url": self.href,
@@ -149,7 +149,7 @@ class Asked:
 
 
 class Visit(Asked):
-    """A request of somebody who is known."""
+    """An authenticated request."""
 
     def __init__(
         self, asked: Asked, actor: Actor, refusals: Refusals, late: Late, *, guest: bool, origin: str | None
@@ -157,24 +157,24 @@ class Visit(Asked):
         super().__init__(asked.app, asked.request, asked.form, asked.stands)
         self.actor = actor
         self.refusals = refusals
-        """Where it is put on record that this actor was not allowed something."""
+        """Records permission denials in the audit log."""
         self.late = late
-        """What takes longer than a page may."""
+        """Runs slow queries in the background."""
         self.guest = guest
-        """The application around the console says who it is: nobody signs out here."""
+        """Whether the host application authenticated the user. If so, the console has no sign-out button."""
         self.origin = origin
-        """The console's public address, where a proxy changes the Host header."""
+        """The console's public URL, if a proxy rewrites the Host header."""
 
     @cached_property
     def now(self) -> int:
-        """Ledger time, the same all over the page."""
+        """Ledger time, read once per request."""
         return self.app.ledger.estimate()
 
     @cached_property
     def tenant(self) -> str | None:
-        """The one tenant whose work this is about; None: everybody's.
+        """The tenant being viewed, or None for all tenants.
 
-        An actor with tenants always looks at one of them, so that nothing of others is read or counted.
+        A tenant-restricted user always views one permitted tenant, so other tenants' data is never read or counted.
         """
         asked, own = self.given("tenant"), self.actor.tenants
         if own is None:
@@ -182,60 +182,57 @@ class Visit(Asked):
         return asked if asked in own else min(own)
 
     def about(self, tenant: str) -> None:
-        """The page is about something of that tenant's: so is what it leads to."""
+        """Switch a tenant-restricted user's page and its links to ``tenant``."""
         if self.actor.tenants is not None:
             self.tenant = tenant
 
     @property
     def carried(self) -> dict[str, str]:
-        """Who may see several tenants stays with the one whose work is looked at."""
+        """The selected tenant, added to links for users restricted to several tenants."""
         return {"tenant": str(self.tenant)} if len(self.actor.tenants or ()) > 1 else {}
 
     @property
     def choices(self) -> list[tuple[str, str]]:
-        """The tenants that an actor with several can look at, and where: on this very list, or on the first page."""
+        """Tenant switcher entries as (tenant, URL). Detail pages link to the overview, and lists to themselves."""
         at = "/" if self.request.path_params else urlsplit(self.here).path
         return [(one, self.href(at, tenant=one)) for one in sorted(self.actor.tenants or ())] if self.carried else []
 
     @property
     def event_types(self) -> tuple[str, ...] | None:
-        """Filters of the events whose work this actor may see alone; None: all work."""
+        """The event type patterns that the user is restricted to, or None if unrestricted."""
         types = self.actor.event_types
         return None if types is None else tuple(sorted(types))
 
     @cached_property
     def destinations(self) -> dict[str, tuple[str, str]]:
-        """The registered destinations that this actor may see: their IDs to tenant and name."""
+        """The registered destinations visible to the user, as a mapping from ID to (tenant, name)."""
         return self.app.operations.naming.destinations(self.actor)
 
     def paused(self, destination: str) -> set[str]:
-        """The pause of a destination, for a page that speaks of it."""
+        """Return the numbers of a destination's pauses, for the ``told`` argument of :meth:`page`."""
         return {str(one.number) for one in self.pauses if (one.kind, one.name) == ("destination", destination)}
 
     def repeats(self, destination: str, since: int) -> int:
-        """How many repeats a registered destination's receiver has reported: it recognises what it was sent from
-        ``since`` on.
+        """Count reported duplicates, as evidence that the receiver deduplicates requests sent from ``since`` on.
 
-        They are counted over all events: who may see some of these only is told of none.
+        The count covers all event types, so users restricted by event type always get 0.
         """
         if destination not in self.destinations or self.event_types is not None:
             return 0
         return Glance(self.app.ledger, self.actor).repeats(destination, since)
 
     def repeats_at(self, destination: str) -> int:
-        """The same from the first on that waits there and may have taken effect."""
+        """Return :meth:`repeats`, starting from the oldest waiting delivery that may have taken effect."""
         return self.repeats(destination, Glance(self.app.ledger, self.actor).doubted_since(destination))
 
     def doubted(self, kind: str, name: str) -> Count | None:
-        """How many of those that wait behind a gate may have taken effect already; None: that is not known, or not told
-        to this actor.
-        """
+        """Count a limit scope's waiting deliveries that may have taken effect. Return None if unknown or hidden."""
         if not name and kind != "all":
             return None
         return self.app.operations.pausing.in_doubt(Gate(GateKind[kind.upper()], name), actor=self.actor)
 
     def called(self, destination: str) -> str:
-        """What people call a destination: ``orders``, or ``orders of tenant acme`` where others have one too."""
+        """Return a destination's display name: ``orders``, or ``orders of tenant acme`` if the name is ambiguous."""
         if destination not in self.destinations:
             return destination or "jobs"
         tenant, name = self.destinations[destination]
@@ -243,28 +240,30 @@ class Visit(Asked):
         return f"{name} of tenant {tenant}" if alike else name
 
     def whose(self, destination: str) -> list[str]:
-        """What a command needs beside the name of a destination, where that does not say which."""
+        """Return the ``--tenant`` option that a command needs to identify the destination, if any."""
         tenant, name = self.destinations.get(destination, ("default", self.called(destination)))
         return [f"--tenant {words.quoted(tenant)}"] if tenant != "default" or self.called(destination) != name else []
 
     def public(self, path: str) -> str:
-        """The whole address of a page of the console, for somebody else."""
+        """Return the absolute URL of a console page, for sharing."""
         here = self.request.url
         return f"{self.origin or f'{here.scheme}://{here.netloc}'}{self.base}{path}"
 
     def may(self, role: Role) -> bool:
-        """Whether the actor has at least that role."""
+        """Return whether the user has at least this role."""
         return self.actor.role >= role
 
     def go(self, path: str, **query: object) -> RedirectResponse:
-        """On to another page of the console, which is what follows when something was done."""
+        """Redirect to a console page with status 303."""
         return RedirectResponse(self.href(path, **query), 303)
 
     def page(
         self, template: str, nav: str, title: str, *, told: Collection[str] = (), state: str = "", **facts: Any
     ) -> HTMLResponse:
-        """A page in its frame. ``told`` are the pauses and redrives of which the page itself speaks; where ``state``
-        changes, the page is another one.
+        """Render a page with the navigation and status banners.
+
+        ``told`` lists pauses that the page already describes, which get no banner. When ``state`` changes, the browser
+        reloads the whole page instead of updating its live regions.
         """
         pauses = [pause for pause in self.pauses if str(pause.number) not in told]
         going_out = self.app.releases.going_out(actor=self.actor)
@@ -291,17 +290,17 @@ class Visit(Asked):
         )
 
     def targets(self, view: RedriveView) -> str:
-        """Where a redrive goes to: ``accounting``, ``3 destinations``."""
+        """Describe a replay's destinations: ``accounting``, ``3 destinations``."""
         return self.several(group["destination"] for group in view.shown.get("groups", ()) if group["again"])
 
     def several(self, destinations: Iterable[str]) -> str:
-        """One destination by its name, more by their number."""
+        """Return the name of a single destination, or a count of several."""
         found = set(destinations)
         return self.called(found.pop()) if len(found) == 1 else f"{len(found)} destinations"
 
     @cached_property
     def pauses(self) -> list[PauseView]:
-        """Those in force that this actor may know of."""
+        """The active pauses visible to the user."""
         found = self.app.operations.pausing.board().pauses
         if self.actor.sees_all:
             return list(found)

@@ -1,4 +1,4 @@
-"""The console, and the API, in a thread of their own, beside the worker of the same process."""
+"""Runs the console and API in a background thread of the worker process."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ _BACKLOG: Final = 1024
 
 
 class Server:
-    """Serves a site from when it is made until it is closed.
+    """Serves an ASGI application from construction until :meth:`close`.
 
-    With ``port`` taken it raises :class:`ConfigError`; without ``only``, another free one is served then.
+    If ``port`` is in use, raises :class:`ConfigError` when ``only`` is true and picks a free port otherwise.
     """
 
     def __init__(self, site: ASGIApp, host: str, port: int, *, only: bool) -> None:
@@ -42,13 +42,13 @@ class Server:
 
     @property
     def address(self) -> str:
-        """Where browsers find it, without a slash at its end."""
+        """The server's URL, without a trailing slash."""
         host, port = self._socket.getsockname()[:2]
         shown = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host)  # noqa: S104 - what is shown, not what is bound
         return f"http://{f'[{shown}]' if ':' in shown else shown}:{port}"
 
     def close(self) -> None:
-        """Answer what was asked, and end."""
+        """Finish in-flight requests and stop the server."""
         self._server.should_exit = True
         self._thread.join(2 * _STOP_S)
         self._socket.close()

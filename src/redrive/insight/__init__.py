@@ -1,1 +1,1 @@
-"""Insight: what the ledger shows about itself as a whole."""
+"""Read-only diagnostics: destination health, capacity, metrics and the reasons that deliveries are waiting."""

@@ -1,4 +1,4 @@
-"""Lists and counts for somebody who waits: what is rare is looked for a part at a time, and not to the end."""
+"""Time-limited lists and counts for interactive pages. Searches scan in chunks and can return a partial page."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
 _PART: Final = 5_000
-"""Rows that are looked at in one statement."""
+"""Rows scanned per statement."""
 _PATIENCE_S: Final = 0.1
 _COUNTED: Final = 10_000
 _JUDGED: Final = 200
-"""Deliveries of which it is looked up at once whether they may have taken effect, until a page is full."""
+"""Batch size for checking whether deliveries may have taken effect. Batches are checked until the page is full."""
 _LIVE: Final = {
     "due": (What.DUE, What.SOLO),
     "waiting": (What.DUE, What.SOLO, What.LATER, What.HELD, What.DISABLED),
@@ -35,20 +35,22 @@ _LIVE: Final = {
     "running": (What.RUNNING, What.LOST),
 }
 _IN_DOUBT: Final = DeliveryFilter(dispositions=(Disposition.WAITING,), ambiguous=True)
-"""What is looked for among retries: it is old by nature, and few where much is new."""
+"""The filter that is served from the retry queues. Its matches are old and rare, so a newest-first scan is slow."""
 _ANYWHERE: Final[Mapping[str, Any]] = {"tenant": None, "destination": None, "handler": None, "held": None}
 T = TypeVar("T")
 
 
 class _Part(Protocol[T]):
-    """What the next part of the rows has, beginning ``at`` a cursor: ``rest`` items at most."""
+    """A query that scans one chunk of rows from the cursor ``at`` and returns at most ``rest`` items."""
 
     def __call__(self, tx: Tx, *, at: str | None, rest: int) -> Page[T]: ...
 
 
 def _doubted(tx: Tx, filters: DeliveryFilter, after: str | None, limit: int) -> Page[DeliveryView] | None:
-    """What waits and may have taken effect, newest first, of a tenant, a destination or a handler: found where claims
-    find what they retry, however much new work waits. None where that does not have all, and nothing was found.
+    """List waiting deliveries that may have taken effect, newest first.
+
+    Reads the retry queues, so the cost does not depend on the backlog of new deliveries. Returns None if that search is
+    incomplete and found nothing; the caller then falls back to a scan.
     """
     chosen = doubts.flows(tx, tenant=filters.tenant, destination=filters.destination, handler=filters.handler)
     if chosen is None:
@@ -67,15 +69,15 @@ def _doubted(tx: Tx, filters: DeliveryFilter, after: str | None, limit: int) -> 
 
 
 class Glance:
-    """Methods block, to who may see all work for a tenth of a second and one more statement at most."""
+    """Bounded queries. For an unrestricted actor, a method blocks for at most 0.1 s plus one statement."""
 
     def __init__(self, ledger: Ledger, actor: str = "library") -> None:
         self._ledger = ledger
         self._in_parts = sees_all(actor)
-        """How far a part reaches tells how much there is: who may see some of the work only waits for whole pages."""
+        """Whether to return partial pages. They reveal total volume, so restricted actors always get full pages."""
 
     def deliveries(self, filters: DeliveryFilter, *, after: str | None, limit: int) -> Page[DeliveryView]:
-        """Deliveries that match, newest first. ``Page.next`` is where to go on, also where few were found."""
+        """List matching deliveries, newest first. Continue from ``Page.next``, even if the page is short."""
         if not filters.held and replace(filters, **_ANYWHERE) == _IN_DOUBT:
             found = self._ledger.read_sync(lambda tx: _doubted(tx, filters, after, limit))
             if found is not None:
@@ -85,23 +87,24 @@ class Glance:
         return self._parts(lambda tx, at, rest: search.glance_deliveries(tx, filters, at, rest, _PART), after, limit)
 
     def dead(self, filters: DeadFilter, *, after: str | None, limit: int) -> Page[DeadLetterView]:
-        """Open dead letters, in the same way."""
+        """List matching open dead letters, newest first. Continue from ``Page.next``, even if the page is short."""
         if not self._in_parts:
             return self._ledger.read_sync(lambda tx: search.search_dead(tx, filters, after, limit))
         return self._parts(lambda tx, at, rest: search.glance_dead(tx, filters, at, rest, _PART), after, limit)
 
     def count(self, filters: DeadFilter) -> Count:
-        """How many of them there are, up to 10,000."""
+        """Count matching dead letters, up to 10,000."""
         return self._ledger.read_sync(lambda tx: search.glance_count(tx, filters, _COUNTED))
 
     def repeats(self, destination: str, since: int) -> int:
-        """How many repeats a registered destination's receiver has reported: it recognises what it was sent from
-        ``since`` on. 0 where it has moved meanwhile.
+        """Count the duplicates that a destination's receiver has reported, as evidence that it deduplicates.
+
+        Returns 0 if the destination's URL changed after ``since``: the new receiver has not seen earlier requests.
         """
         return self._ledger.read_sync(lambda tx: registry.recognised(tx, destination, since))
 
     def doubted_since(self, destination: str) -> int:
-        """When the first of what waits there and may have taken effect was accepted; 0 where there is none."""
+        """Return when the oldest waiting delivery that may have taken effect was accepted, or 0 if none exists."""
 
         def query(tx: Tx) -> int:
             waits, _ = doubts.tried(tx, doubts.flows(tx, destination=destination) or ())
@@ -111,7 +114,7 @@ class Glance:
         return self._ledger.read_sync(query)
 
     def live(self, *, tenant: str | None, destination: str | None, handler: str | None) -> dict[str, Count]:
-        """How many are ``due``, ``waiting``, ``held`` and ``running``; lower bounds once more than 10,000 are live."""
+        """Count ``due``, ``waiting``, ``held`` and ``running`` deliveries. Above 10,000, counts are lower bounds."""
 
         def query(tx: Tx) -> dict[str, Count]:
             now = ledger_now(tx, estimate)

@@ -1,4 +1,4 @@
-"""The load against the ceiling, in words: what is offered, what can be served and why not more, and what helps."""
+"""Messages that compare load with maximum throughput, name the bottleneck and suggest remedies."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from redrive.ledger.records import span
 from redrive.ledger.stats.load import Load
 
 _SPARE: Final = 1.25
-"""What is advised is so many times the load, so that what waits drains too."""
+"""Headroom factor for suggested limits, so that the backlog also drains."""
 
 
 def rate_text(per_second: float) -> str:
-    """``12/s``, ``0.25/s``, ``3.5/min``: as few digits as say it."""
+    """Format a rate compactly: ``12/s``, ``0.25/s``, ``3.5/min``."""
     if per_second >= 0.1 or per_second == 0:
         return f"{per_second:.3g}/s" if per_second < 1000 else f"{per_second:,.0f}/s"
     return f"{per_second * 60:.3g}/min"
 
 
 def ceiling(load: Load) -> str:
-    """What bounds the capacity: ``5/s can start (the rate of tenant acme)``."""
+    """Describe maximum throughput and its bottleneck: ``capacity is 5/s (rate limit of tenant acme)``."""
     if load.bound == Bound.NO_WORKER:
         return "nothing can start (no running worker executes it)"
     if load.per_second is None:
@@ -37,20 +37,20 @@ def ceiling(load: Load) -> str:
 
 
 def drains(load: Load) -> str:
-    """How long what waits will take."""
+    """Describe how long the backlog will take to drain."""
     if not load.waiting.count:
         return "nothing waits"
     if load.per_second is None:
         return "nor is when what waits drains"
     if load.drain_us is None:
         return "what waits never drains at this load"
-    # A lower bound, where the count is one; whole seconds, where there are any.
+    # If the count is a lower bound, so is the time. Times of 10 s or more are rounded down to whole seconds.
     us = load.drain_us if load.drain_us < 10_000_000 else load.drain_us - load.drain_us % 1_000_000
     return f"what waits drains in {'at least' if load.waiting.more else 'about'} {span(us)}"
 
 
 def _enough(per_second: float) -> str:
-    """A rate, as ``redrive limit set`` takes it, that lets through so much and some more."""
+    """Return a rate for ``redrive limit set`` that covers ``per_second`` plus headroom."""
     wanted = per_second * _SPARE
     for unit, seconds in (("s", 1), ("min", 60), ("h", 3600)):
         if wanted * seconds >= 1:
@@ -59,7 +59,7 @@ def _enough(per_second: float) -> str:
 
 
 def remedies(load: Load) -> tuple[str, str, str]:
-    """Admit less, permit more, wait longer: in that order, the first two with a command that does it."""
+    """Return three remedies for overload: limit queue depth, add capacity, allow longer waits."""
     places = math.ceil(load.offered_per_second * (load.attempt_us or 0) / 1e6 * _SPARE)
     more = f"redrive worker --slots {max(1, places - load.slots)}"
     if load.bound == Bound.RATE:
@@ -74,12 +74,12 @@ def remedies(load: Load) -> tuple[str, str, str]:
 
 
 def helps(load: Load) -> str:
-    """The three remedies in one line."""
+    """Join the three remedies into one line."""
     return "{}, {}, or {}".format(*remedies(load))
 
 
 def overload(load: Load) -> str:
-    """What a load that stays above its ceiling is, and what comes of it: nothing is left over to drain what waits."""
+    """Describe a sustained overload: arrival rate, capacity and backlog."""
     each = "" if load.attempts_each == 1 else f" ({rate_text(load.arrivals_per_second)} x {load.attempts_each:.3g})"
     offered = f"{rate_text(load.offered_per_second)} arrive for {load.whose}{each}"
     return f"overloaded: {offered}, {ceiling(load)}; {load.waiting} wait and never drain"

@@ -1,4 +1,4 @@
-"""What a destination answered lately: since when it fails, and how its attempts ended over time."""
+"""Destination health from recent attempts: when failures began, and outcomes over time."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 IN_A_ROW: Final = 5
-"""A destination fails once so many attempts in a row have; or two, where none of those looked at succeeded."""
+"""Consecutive failures that mark a destination as failing. Two are enough if the sample has no success."""
 
 _DRAWN_US: Final = tuple(MINUTE * minutes for minutes in (6, 36, 180, 1_440))
-"""Times that are drawn, if no longer one is needed: of 36 parts each is 10 s, 1 min, 5 min or 40 min."""
+"""Preferred chart ranges. With 36 buckets, each bucket is 10 s, 1 min, 5 min or 40 min."""
 
 
 class Ended(NamedTuple):
-    """One attempt, as ``overview_attempts`` has it."""
+    """A finished attempt: one row of the ``overview_attempts`` query."""
 
     at: int
     outcome: str
@@ -33,46 +33,46 @@ class Ended(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Answers(Record):
-    """What the last attempts at a destination showed."""
+    """A summary of a destination's recent attempts."""
 
     looked: int
-    """How many attempts were looked at."""
+    """Number of attempts in the sample."""
     succeeded_at: int | None
-    """The last success among them."""
+    """Time of the last success in the sample."""
     failing_since_at: int | None
-    """The first failure after it, where enough followed one another; None: it works."""
+    """Time of the first failure after the last success, or None if too few consecutive attempts failed."""
     last_failure_at: int | None
     category: str | None
-    """Of most failures since then, with their status."""
+    """The most common failure category since the last success. ``status`` is its HTTP status."""
     status: int | None
     workers: int
-    """How many workers saw that."""
+    """Number of workers that saw failures since the last success."""
     most_us: int | None = None
-    """95 of 100 attempts took no longer."""
+    """95th percentile of attempt duration, in microseconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Slice(Record):
-    """How attempts ended within a part of the time that is looked at."""
+    """Attempt outcomes in one time bucket."""
 
     at: int
-    """Its beginning."""
+    """Start of the bucket."""
     succeeded: int
     failed: int
     in_doubt: int
     median_us: int | None
     most_us: int | None
-    """95 of 100 took no longer."""
+    """95th percentile of attempt duration, in microseconds."""
 
 
 def ended(tx: Tx, destination: str, deliveries: int, since: int) -> list[Ended]:
-    """Attempts of a destination's newest and most recently replayed deliveries, in the order in which they ended."""
+    """Return the attempts of a destination's newest and most recently replayed deliveries, ordered by end time."""
     rows = tx.rows(sql("overview_attempts"), (destination, deliveries, since))
     return sorted(map(Ended._make, rows), key=lambda one: one.at)
 
 
 def answers(attempts: Sequence[Ended]) -> Answers:
-    """What they show, taken together."""
+    """Summarize attempts, which must be ordered by end time."""
     last = next((index for index in range(len(attempts) - 1, -1, -1) if attempts[index].outcome in SUCCESS), None)
     failed = attempts if last is None else attempts[last + 1 :]
     enough = len(failed) >= IN_A_ROW or (last is None and len(failed) > 1)
@@ -91,7 +91,7 @@ def answers(attempts: Sequence[Ended]) -> Answers:
 
 
 def drawn(attempts: Sequence[Ended], now: int, failing_since_at: int | None, most_us: int) -> int:
-    """How long a time to draw: the shortest that has these attempts, or shows when they began to fail."""
+    """Choose the shortest chart range, in microseconds, that covers the attempts or the start of the failures."""
     first = attempts[0].at if attempts else now - most_us
     if failing_since_at is not None:
         first = max(first, failing_since_at - (now - failing_since_at) // 2)
@@ -99,7 +99,7 @@ def drawn(attempts: Sequence[Ended], now: int, failing_since_at: int | None, mos
 
 
 def slices(attempts: Sequence[Ended], since: int, until: int, count: int) -> tuple[Slice, ...]:
-    """The same attempts in ``count`` equal parts of the time between."""
+    """Group attempts into ``count`` equal buckets between ``since`` and ``until``."""
     width = max(1, -(-(until - since) // count))
     parts: list[list[Ended]] = [[] for _ in range(count)]
     for one in attempts:
@@ -123,5 +123,5 @@ def _slice(at: int, part: Sequence[Ended]) -> Slice:
 
 
 def _most(took: Sequence[int]) -> int | None:
-    """What 95 of 100 stay below, of times in order."""
+    """Return the 95th percentile of sorted durations."""
     return took[min(len(took) - 1, len(took) * 95 // 100)] if took else None

@@ -1,4 +1,4 @@
-"""Answers for Prometheus, and a small HTTP server that gives them, for a fleet without the console."""
+"""Prometheus scrape handling, and a small metrics server for deployments without the console."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from redrive.insight.metrics import CONTENT_TYPE
 
 PATH: Final = "/metrics"
 _PATIENCE_S: Final = 10.0
-"""How long a client may take over its request, and a request over the one before it."""
+"""Seconds allowed for a client to send its request, and for a scrape to wait for the previous one."""
 _PLACES: Final = 8
-"""Requests that are answered or wait."""
+"""Maximum number of running and queued scrapes."""
 
 
 class Scrapes:
-    """Answers with what ``render`` returns: one request at a time, and few wait, however many come.
+    """Serializes calls to ``render`` behind a short queue.
 
-    While the ledger cannot be read, or takes too long, the answer is 503 with why.
+    Responds with 503 and an explanation if the queue is full or the ledger is slow or unavailable.
     """
 
     def __init__(self, render: Callable[[], str]) -> None:
@@ -29,7 +29,7 @@ class Scrapes:
         self._places = threading.BoundedSemaphore(_PLACES)
 
     def answer(self) -> tuple[int, str]:
-        """Status and text."""
+        """Run one scrape and return its HTTP status and body."""
         if not self._places.acquire(blocking=False):
             return 503, "too many requests wait for the ledger's answer\n"
         try:
@@ -46,7 +46,7 @@ class Scrapes:
 
 
 class Exporter(ThreadingHTTPServer):
-    """Answers ``GET /metrics`` with what ``render`` returns, as :class:`Scrapes` do."""
+    """An HTTP server that serves the output of ``render`` at ``GET /metrics``. See :class:`Scrapes`."""
 
     daemon_threads = True
 
@@ -59,7 +59,7 @@ class Exporter(ThreadingHTTPServer):
         super().__init__((host, port), _Answer)
 
     def render(self) -> tuple[int, str]:
-        """Status and text."""
+        """Run one scrape and return its HTTP status and body."""
         return self._scrapes.answer()
 
 
@@ -86,4 +86,4 @@ class _Answer(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - as the standard library calls it
-        """Nothing: a scrape every few seconds is no news."""
+        """Suppress the access log, which would gain a line on every scrape."""

@@ -1,6 +1,6 @@
-"""The fleet in one look: how it is found out what stops it, how each destination does, and what died there.
+"""Queries behind the overview page: the main problem, destination health and dead-letter counts.
 
-Everything is bounded, and read on one snapshot. With a tenant, nothing of another's work is read or counted.
+All queries are bounded and use one snapshot. If a tenant is given, other tenants' work is neither read nor counted.
 """
 
 from __future__ import annotations
@@ -33,30 +33,30 @@ from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 
 _LATELY: Final = 50
-"""Newest deliveries of a destination that say how it does."""
+"""Number of newest deliveries sampled to assess a destination's health."""
 _BEHIND: Final = 500
-"""... where these wait for their first attempt,"""
+"""Larger sample size, used when the newest deliveries have not been attempted yet."""
 _HISTORY: Final = 3_000
-"""... and that its history is drawn from."""
+"""Number of deliveries sampled for a history chart."""
 _JUDGED: Final = 100
-"""Destinations that are asked how they do; those with the most dead and waiting work first."""
+"""Maximum number of destinations assessed. Those with the most dead and waiting deliveries come first."""
 _ASKED: Final = 2
-"""The worst destinations, of which more than the newest deliveries are looked at."""
+"""Number of worst destinations that are reassessed with the larger history sample."""
 _DOUBTED: Final = 5_000
-"""Dead letters up to which it is counted how many may have taken effect: each has to be looked at."""
+"""Above this many dead letters, unknown outcomes are not counted, because each dead letter must be inspected."""
 _COUNTED: Final = 10_000
-"""Dead letters up to which older ones are counted."""
+"""Cap on the count of dead letters older than the time window."""
 _ALL_TIME: Final = 0
 
 
 class Overview:
-    """Methods block; from a coroutine use ``to_thread``."""
+    """System and destination health. Methods block; from a coroutine, use ``asyncio.to_thread``."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
     def situation(self, window_us: int, *, tenant: str | None = None) -> Situation:
-        """What stops the fleet, or a tenant's work; with what died within ``window_us`` microseconds."""
+        """Return the status of all work or of one tenant, with dead letters of the last ``window_us`` microseconds."""
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> Situation:
@@ -66,7 +66,7 @@ class Overview:
         return self._ledger.read_sync(query)
 
     def destinations(self, *, tenant: str | None = None, only: str | None = None) -> tuple[Standing, ...]:
-        """Every destination, the worst first, with all of its open dead letters; or the ``only`` one."""
+        """Return the health and open dead-letter counts of every destination (or of ``only``), worst first."""
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> tuple[Standing, ...]:
@@ -77,15 +77,16 @@ class Overview:
         return self._ledger.read_sync(query)
 
     def unserved(self) -> tuple[str, ...]:
-        """Handlers that work waits for, and no running worker has."""
+        """Return the handlers that have waiting deliveries but no running worker."""
         estimate = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: unserved(tx, ledger_now(tx, estimate)))
 
     def history(
         self, destination: str, window_us: int, count: int = 36, *, failing_since_at: int | None = None
     ) -> tuple[Answers, tuple[Slice, ...]]:
-        """What a destination answered within ``window_us`` microseconds; and in ``count`` equal parts of the time at
-        its end that is worth drawing.
+        """Summarize a destination's attempts in the last ``window_us`` microseconds.
+
+        Also returns ``count`` chart buckets, which cover the most recent, relevant part of the window.
         """
         estimate = self._ledger.estimate()
 
@@ -99,8 +100,14 @@ class Overview:
         return self._ledger.read_sync(query)
 
     def went_out(self, redrive: int, reached: int) -> tuple[int, list[tuple[int, bool]]]:
-        """When the latest deliveries of a redrive went out, and whether each has failed again; oldest first, after the
-        time from which on all are there. ``redrive`` is its number, ``reached`` the last dead letter that it came to.
+        """Return the recent sending history of a replay.
+
+        Args:
+            redrive: The replay's sequence number.
+            reached: The last dead letter that the replay has processed.
+
+        Returns:
+            The time from which the history is complete, and ``(sent at, failed again)`` pairs, oldest first.
         """
 
         def query(tx: Tx) -> tuple[int, list[tuple[int, bool]]]:
@@ -130,13 +137,13 @@ class _Look:
             self.newest[one.destination] = max(self.newest.get(one.destination, 0), one.newest_at)
 
     def _everybodys(self) -> tuple[dict[str, tuple[int, int]], bool]:
-        """How many wait and run at each destination, and whether there may be more of either."""
+        """Count waiting and running deliveries per destination, and report whether the counts were truncated."""
         steady(self.tx)
         found = {one: (waits, runs) for one, waits, runs in self.tx.rows(sql("overview_live"), (load.LOOKED + 1,))}
         return found, sum(map(sum, found.values())) > load.LOOKED
 
     def _own(self, tenant: str) -> tuple[dict[str, tuple[int, int]], bool]:
-        """The same of one tenant."""
+        """Count one tenant's waiting and running deliveries per destination, and report whether truncated."""
         found: dict[str, tuple[int, int]] = {}
         more = False
         for one, live in load.live_by_destination(self.tx, self.now, tenant).items():
@@ -147,7 +154,7 @@ class _Look:
 
     @property
     def known(self) -> set[str]:
-        """Every destination that there is something to say of: registered, or with dead or live work."""
+        """Destinations that are registered or have dead or unfinished deliveries."""
         return self.rows.keys() | self.dead.keys() | self.live.keys()
 
     def situation(self) -> Situation:
@@ -158,7 +165,7 @@ class _Look:
         seen = [row[6] for row in self.tx.rows(sql("workers_seen"), (self.now - LIVE_US, load.WORKERS))]
         everything = next((pause for pause in self.pauses if pause.kind == GateKind.ALL.label), None)
         due, kept_back, oldest, running, accepted, unserved = self._work()
-        # Looked up only where it may be so: it reads all that is live once more.
+        # Finding a stuck delivery scans unfinished deliveries again, so do it only if one can exist.
         long = due.count > 0 and (kept_back or (oldest or 0) >= LONG_US)
         found = Situation(
             now_at=self.now,
@@ -184,7 +191,7 @@ class _Look:
         return replace(found, cause=_cause(found, accepted=accepted))
 
     def _releases(self) -> bool:
-        """Whether a redrive is being released, of just the work that is looked at."""
+        """Return whether a replay is running. With a tenant, only replays limited to that tenant count."""
         going = [one for one, state in self.tx.rows(sql("redrive_live")) if state == State.RELEASING]
         whose = (set(redrives.found(self.tx, one).shown.get("tenants", ())) for one in going)
         return any(self.tenant is None or tenants == {self.tenant} for tenants in whose)
@@ -197,15 +204,17 @@ class _Look:
         return newest[0][0] if newest else None
 
     def _concerned(self, pause: PauseView) -> bool:
-        """Whether a pause is of a part of the work that is looked at."""
+        """Return whether a non-global pause affects the work being viewed."""
         if pause.kind == GateKind.ALL.label:
             return False
         own = pause.name in self.rows if pause.kind == GateKind.DESTINATION.label else False
         return self.tenant is None or own or (pause.kind, pause.name) == (GateKind.TENANT.label, self.tenant)
 
     def _work(self) -> tuple[Count, bool, int | None, Count, bool, tuple[str, ...]]:
-        """What is due, whether closed gates keep any of it back, and for how long it is due; what runs, whether there
-        was ever anything, and what nobody executes.
+        """Summarize unfinished work.
+
+        Returns the due count, whether any due delivery is blocked, the longest wait, the running count, whether
+        anything was ever accepted, and the handlers without a worker.
         """
         if self.tenant is None:
             now = fleet.due(self.tx, self.now)
@@ -228,7 +237,7 @@ class _Look:
         return count, False, None if oldest is None else self.now - oldest, running, accepted, ()
 
     def standings(self, wanted: Iterable[str]) -> list[Standing]:
-        """How these do, the worst first."""
+        """Return the health of the given destinations, worst first."""
         order = sorted(
             wanted, key=lambda one: (-sum(self.dead.get(one, {}).values()), -self.live.get(one, (0,))[0], one)
         )
@@ -240,7 +249,7 @@ class _Look:
         # A longer history can show that one of the worst has recovered, which moves another up.
         rechecked: set[str] = set()
         while True:
-            # Of two that fail the worse one is that with more to lose, whether its breaker is open yet or not.
+            # Rank failing destinations by affected deliveries, whether or not the circuit breaker has opened yet.
             found.sort(key=lambda one: (-min(one.does, Does.BREAKER), -one.total - one.waits, one.name))
             worst = {one.destination for one in found[:_ASKED]} - rechecked
             if not worst:
@@ -249,7 +258,7 @@ class _Look:
             rechecked |= worst
 
     def _recheck(self, one: Standing) -> Standing:
-        """Judge a failing destination by a longer history, which has the first failure and retries of older work."""
+        """Reassess a failing destination with a larger sample, which includes the first failure and older retries."""
         if one.does < Does.BREAKER or one.answers is None:
             return one
         again = self._standing(one.destination, judged=True, deliveries=_HISTORY)
@@ -257,12 +266,12 @@ class _Look:
 
     def _standing(self, destination: str, *, judged: bool, deliveries: int = _LATELY) -> Standing:
         row, gate = self.rows.get(destination), self.gates.get(destination)
-        # What handlers call their own may be several tenants': its answers are not one tenant's to see.
+        # Tenants can share an unregistered destination, so its attempts are hidden from a single tenant.
         asked = judged and (self.tenant is None or row is not None)
         waits, running = self.live.get(destination, (0, 0))
         seen = answered.answers(answered.ended(self.tx, destination, deliveries, 0)) if asked else None
         if seen is not None and waits and deliveries < _BEHIND and seen.looked < answered.IN_A_ROW:
-            # The newest wait for their first attempt: those before them say how it does.
+            # The newest deliveries have not been attempted yet, so sample older ones too.
             seen = answered.answers(answered.ended(self.tx, destination, _BEHIND, 0))
         tested_at = None if row is None or seen is None else self._mended(destination, seen)
         does, since, until, why = self._does(destination, row, gate, seen, works=tested_at is not None)
@@ -285,7 +294,7 @@ class _Look:
         )
 
     def _mended(self, destination: str, seen: Answers) -> int | None:
-        """When the last test succeeded, if that was after its last failure, and nothing was changed since."""
+        """Return the time of the last test, if it succeeded after the last failure and configuration change."""
         if seen.failing_since_at is None or seen.last_failure_at is None:
             return None
         tested = registry.last_test(self.tx, destination, seen.last_failure_at)
@@ -297,8 +306,12 @@ class _Look:
     def _does(
         self, destination: str, row: DestinationRow | None, gate: GateView | None, seen: Answers | None, *, works: bool
     ) -> tuple[Does, int | None, int | None, str | None]:
-        """With ``works``, as a test has shown, what failed before is over; a breaker closes with the next delivery."""
-        if self.tenant is not None and row is None:  # several tenants' jobs may go there: how they fare is not its own
+        """Return a destination's health state, its start and end times, and its reason.
+
+        ``works`` means that a test succeeded. Earlier failures are then ignored, as is an open circuit breaker, which
+        the next delivery will close.
+        """
+        if self.tenant is not None and row is None:  # possibly shared with other tenants, so hide its health
             return Does.WORKS, None, None, None
         if row is not None and not row.enabled:
             return Does.DISABLED, row.disabled_at, row.probe_at, row.disabled_why

@@ -1,4 +1,4 @@
-"""Why one delivery is not being attempted: every cause that stands now, the most decisive first."""
+"""Reasons that a delivery is not being attempted, most important first."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from redrive.ledger.tx import Tx
 _AHEAD: Final = 1_000
 _TURNS: Final = 200
 _SOON: Final = 1
-"""Microseconds: a cause that may end at any moment comes after all that have a time."""
+"""Offset in microseconds that ranks a cause that can end at any moment after those with a known end time."""
 _EFFECTS: Final = {
     Verdict.IN_DOUBT.value: "; an effect may exist all the same",
     Verdict.APPLIED.value: "; it took effect all the same",
@@ -39,35 +39,35 @@ _EFFECTS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Reason(Record):
-    """One cause. ``code`` is a word for programs, ``text`` the sentence."""
+    """One reason for a delivery's state. ``code`` is machine-readable and ``text`` is for people."""
 
     code: str
     text: str
     since_at: int | None = None
     until_at: int | None = None
-    """When it ends, or ends at the latest. None: when somebody ends it, or nobody knows."""
+    """Latest time at which the cause ends. None if that is unknown or requires an operator."""
     over: str | None = None
-    """What else it keeps back: ``everything``, ``tenant acme``, a destination by its ID. None: this delivery alone."""
+    """The affected scope: ``everything``, ``tenant acme`` or a destination ID. None for this delivery only."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Ranked:
-    """A cause, until when it stands and, among those of one end, its rank."""
+    """A reason with its sort keys: end time, then rank to break ties."""
 
     until: int
     rank: int
     reason: Reason
     age_stops: bool = False
-    """Whether ages stand still meanwhile."""
+    """Whether time spent blocked is excluded from ``max_age``."""
 
 
 def at(us: int, now: int) -> str:
-    """``2026-08-21 10:02:00Z (3 min ago)``."""
+    """Format a time as ``2026-08-21 10:02:00Z (3 min ago)``."""
     return f"{utc(us, digits=abs(us - now) < 10_000_000)} ({relative(us, now)})"
 
 
 def relative(us: int, now: int) -> str:
-    """``3 min ago``, ``in 0.2 s``, ``now``."""
+    """Format a time as ``3 min ago``, ``in 0.2 s`` or ``now``."""
     away = abs(us - now)
     if away < 50_000:
         return "now"
@@ -76,7 +76,7 @@ def relative(us: int, now: int) -> str:
 
 
 def of_delivery(tx: Tx, now: int, seq: int, names: Names) -> tuple[DeliveryView, list[Reason]]:
-    """A delivery, and why nothing, or what, is happening to it. Always at least one reason."""
+    """Return a delivery and at least one reason for its current state."""
     view = timeline.show(tx, seq)
     if view.disposition == Disposition.WAITING.label:
         return view, _waiting(tx, now, seq, view, names)
@@ -85,11 +85,11 @@ def of_delivery(tx: Tx, now: int, seq: int, names: Names) -> tuple[DeliveryView,
     return view, [_ended(tx, now, seq, view)]
 
 
-# --- a gate ------------------------------------------------------------------------------------------
+# --- limit scopes ------------------------------------------------------------------------------------
 
 
 def of_gate(tx: Tx, now: int, view: GateView, names: Names) -> list[Reason]:
-    """Why nothing passes a gate now; empty where something may."""
+    """Return the reasons that a limit scope is blocked, or an empty list if attempts can start."""
     return [ranked.reason for ranked in _gate(tx, now, view, names)]
 
 
@@ -155,7 +155,7 @@ def _breaker(tx: Tx, now: int, view: GateView, whose: str) -> _Ranked:
     return _Ranked(max(until, now + _SOON), 5, Reason("breaker_half_open", text, since, until))
 
 
-# --- a delivery that waits ---------------------------------------------------------------------------
+# --- waiting deliveries ------------------------------------------------------------------------------
 
 
 def _waiting(tx: Tx, now: int, seq: int, view: DeliveryView, names: Names) -> list[Reason]:
@@ -273,7 +273,7 @@ def _in_line(tx: Tx, now: int, seq: int, view: DeliveryView, names: Names) -> Re
     return Reason("in_line", text, view.available_at)
 
 
-# --- a delivery that does not wait -------------------------------------------------------------------
+# --- running and finished deliveries -----------------------------------------------------------------
 
 
 def _leased(view: DeliveryView, now: int) -> Reason:
@@ -318,7 +318,7 @@ def _ended(tx: Tx, now: int, seq: int, view: DeliveryView) -> Reason:
 
 
 def _planned(tx: Tx, now: int, seq: int) -> str:
-    """What is to bring a dead delivery back."""
+    """Describe the replay, if any, that includes a dead delivery."""
     for redrive, state, why in tx.rows(sql("redrive_has"), (seq, now)):
         if state == State.HALTED:
             return f"{redrive} is halted: {why}; it goes out again once that is resumed"
@@ -328,5 +328,5 @@ def _planned(tx: Tx, now: int, seq: int) -> str:
 
 
 def parse(text: str) -> bytes | None:
-    """The identity behind ``dlv_...``; None for what is no delivery ID."""
+    """Decode a ``dlv_...`` ID. Return None if the text does not have that prefix."""
     return from_text("dlv", text.strip()) if text.strip().lower().startswith("dlv_") else None

@@ -1,4 +1,4 @@
-"""What there is to say of the fleet, or of a tenant's part of it, and of each destination."""
+"""Status records for the whole system, one tenant or one destination."""
 
 from __future__ import annotations
 
@@ -12,124 +12,124 @@ from redrive.ledger.records import NONE, Count, PauseView, Record
 
 
 class Does(enum.IntEnum):
-    """How a destination does, the worst last."""
+    """A destination's health, ordered from best to worst."""
 
     WORKS = 0
     BLOCKED = 1
-    """It asked everybody to wait."""
+    """The receiver is rate limiting us."""
     PAUSED = 2
     DISABLED = 3
     BREAKER = 4
-    """Most attempts failed, so that one alone tries it now and then."""
+    """The circuit breaker is not closed: only occasional trial deliveries are sent."""
     FAILS = 5
-    """Each attempt fails."""
+    """Every recent attempt failed."""
 
     @property
     def label(self) -> str:
-        """The word, as every face shows it."""
+        """The lowercase name shown in all interfaces."""
         return self.name.lower()
 
 
 class Cause(enum.StrEnum):
-    """What there is to say of the fleet as a whole: the worst that is true."""
+    """The overall status: the most serious condition that applies."""
 
     EMPTY = "empty"
-    """Nothing was ever accepted."""
+    """No delivery has been accepted yet."""
     NO_WORKER = "no_worker"
     PAUSED = "paused"
-    """Everything is."""
+    """A global pause is active."""
     UNSERVED = "unserved"
-    """Work waits for a handler that no running worker has."""
+    """Deliveries are waiting for a handler that no running worker has."""
     FAILING = "failing"
-    """A destination is."""
+    """A destination is failing."""
     KEPT_BACK = "kept_back"
-    """A destination is paused or disabled, and work waits for it or has died."""
+    """A paused, disabled or rate-limiting destination has waiting or dead deliveries."""
     WAITS = "waits"
-    """Something has been due for long, or somebody has paused a part of the work."""
+    """A delivery is long overdue, or some of the work is paused."""
     DYING = "dying"
-    """All goes on, and some of it died lately."""
+    """Nothing is blocked, but there are recent dead letters."""
     FINE = "fine"
 
 
 @dataclass(frozen=True, slots=True)
 class Standing(Record):
-    """One destination: how it does, what waits for it, and what died."""
+    """A destination's health, backlog and dead-letter counts."""
 
     destination: str
-    """A registered one's ID, or what handlers call their own; empty for jobs without any."""
+    """A registered destination's ID, or the destination name given to jobs. Empty for jobs without one."""
     name: str
     tenant: str | None
-    """None: not a registered one."""
+    """None if the destination is not registered."""
     does: Does
     since_at: int | None
     until_at: int | None
     why: str | None
-    """What somebody, or the engine, said of it."""
+    """The reason that an operator or the engine recorded for the current state."""
     changed_at: int | None
-    """When its settings were changed last."""
+    """Time of the last configuration change."""
     answers: Answers | None
     waits: int
     running: int
     more: bool
-    """So much is live that not all was looked at: more may wait, and run."""
+    """Whether the scan was truncated, so that ``waits`` and ``running`` are lower bounds."""
     dead: Mapping[str, int]
-    """By last category."""
+    """Dead-letter counts by last failure category."""
     newest_dead_at: int | None = None
     tested_at: int | None = None
-    """When a test showed that it works again, of one that had failed."""
+    """Time of the successful test that showed recovery from failures."""
     in_doubt: int | None = None
-    """How many of the dead may have taken effect; None: too many to say."""
+    """Number of dead letters that may have taken effect. None if there are too many to inspect."""
     applied: int = 0
-    """How many of them did, as was reported too late to count; 0 also where those in doubt are too many to say."""
+    """Number of dead letters whose success was reported late. Also 0 if there are too many to inspect."""
 
     @property
     def total(self) -> int:
-        """How many died."""
+        """Total number of dead letters."""
         return sum(self.dead.values())
 
 
 @dataclass(frozen=True, slots=True)
 class Situation(Record):
-    """The fleet, or one tenant's part of it."""
+    """The status of the whole system or of one tenant."""
 
     now_at: int
     since_at: int
     cause: Cause
     due: Count
     oldest_due_us: int | None
-    """How long the oldest of it is due; of everybody's, the oldest that no closed gate keeps back."""
+    """Longest wait of a due delivery. The all-tenants view excludes deliveries in blocked limit scopes."""
     running: Count
     workers: int
     slots: int
     seen_at: int | None
-    """When the worker was last seen that was not seen for the longest time."""
+    """The least recent heartbeat among running workers."""
     pause: PauseView | None
-    """That of everything."""
+    """The global pause, if one is active."""
     unserved: tuple[str, ...]
     """Handlers that no running worker has."""
     standings: tuple[Standing, ...]
-    """Those destinations of which there is something to say, the worst first."""
+    """Destinations that are unhealthy or have dead letters, worst first."""
     others: int
-    """How many more there are."""
+    """Number of destinations not in ``standings``."""
     pauses: tuple[PauseView, ...] = ()
-    """The others in force: of destinations, tenants, handlers and credential scopes."""
+    """Active pauses of destinations, tenants, handlers and credential scopes."""
     stuck: Stuck | None = None
-    """What has been due for longest, if that is long."""
+    """The oldest due delivery, if it is long overdue."""
     accepted_at: int | None = None
     """When the last delivery was accepted."""
     delivered_at: int | None = None
-    """The last success of the destinations that were asked."""
+    """Time of the last success among the sampled destinations."""
     dead_before: Count = NONE
-    """Open dead letters from before the time that is looked at; not counted where some died in it."""
+    """Open dead letters older than the time window. Counted only if the window has none."""
     unreleased: bool = False
-    """A redrive is to go out, and no worker takes it further."""
+    """Whether a replay has been started but no worker is running to process it."""
 
     @property
     def worst(self) -> Standing | None:
-        """The destination that the cause is about."""
+        """The least healthy destination."""
         return self.standings[0] if self.standings else None
 
     @property
     def dead(self) -> int:
-        """How many died in the time that is looked at."""
+        """Number of dead letters in the time window."""
         return sum(one.total for one in self.standings)

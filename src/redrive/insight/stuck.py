@@ -1,4 +1,4 @@
-"""What is due and not begun: for long, or because no worker can. Nobody may be told meanwhile that all is well."""
+"""Detection of long-overdue deliveries and handlers without a worker. Either rules out a healthy status."""
 
 from __future__ import annotations
 
@@ -14,23 +14,21 @@ from redrive.ledger.stats.load import What
 from redrive.ledger.tx import Tx
 
 LONG_US: Final = 300_000_000
-"""What is due for longer waits for long. The alert ``RedriveOldestDueTooOld`` takes the same time."""
+"""Wait after which a due delivery counts as stuck. Matches the ``RedriveOldestDueTooOld`` alert."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stuck(Record):
-    """The delivery that has been due for the longest time, and what is in its way."""
+    """The oldest due delivery and the reason that it has not started."""
 
     delivery: str
     since_at: int
     reason: Reason
-    """The most decisive one."""
+    """The most important reason."""
 
 
 def stuck(tx: Tx, now: int, tenant: str | None = None) -> Stuck | None:
-    """What has been due for longest, if that is long. Of very many that are live, those are looked at whose age ends
-    first.
-    """
+    """Return the oldest due delivery if it is stuck. In a large backlog, only those expiring first are scanned."""
     found = load.live(tx, now, tenant=tenant)
     oldest = min((found[what] for what in (What.DUE, What.SOLO) if what in found), key=lambda one: one.at, default=None)
     if oldest is None or now - oldest.at < LONG_US:
@@ -40,7 +38,7 @@ def stuck(tx: Tx, now: int, tenant: str | None = None) -> Stuck | None:
 
 
 def unserved(tx: Tx, now: int) -> tuple[str, ...]:
-    """Handlers that work waits for, and no running worker has."""
+    """Return the handlers that have waiting deliveries but no running worker."""
     served = {route for worker in fleet.workers(tx, now) if not worker.stale for route in worker.routes}
     waiting = [tx.rows(sql("route_name"), row)[0] for row in tx.rows(sql("routes_waiting"), (load.ROUTES,))]
     return tuple(dict.fromkeys(handler for handler, version in waiting if (handler, version) not in served))

@@ -1,6 +1,7 @@
-"""Why nothing is happening: to one delivery, or to what waits for a destination, tenant or handler; in one sentence.
+"""One-sentence explanations of why a delivery, destination, tenant or handler is not making progress.
 
-Reads only, on one consistent snapshot of the ledger, by indexes on live work: it answers at any size.
+Queries are read-only and use one snapshot. They use indexes on unfinished deliveries, so they stay fast on large
+ledgers.
 """
 
 from __future__ import annotations
@@ -31,17 +32,17 @@ from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
 MAX_WINDOW_US: Final = 6 * 3_600_000_000
-"""Figures are kept for no longer."""
+"""Retention period of statistics."""
 _TOLD: Final = (What.DUE, What.SOLO, What.DISABLED, What.HELD, What.LOST, What.LATER, What.RUNNING)
-"""Which of the deliveries that wait is explained: the first there is of these."""
+"""Order of preference for choosing the delivery to explain."""
 _SHUT: Final = ("paused", "blocked", "breaker_open", "breaker_half_open")
-"""What is told of a gate even where nothing is due."""
+"""Limit scope reasons that are reported even if nothing is due."""
 _PASSES: Final = ("in_line", "rate", "concurrency", "solo")
-"""Causes under which work goes on: only then is there something to say of when what waits drains."""
+"""Reasons that still allow progress. Drain time is estimated only for these."""
 _CLOSED: Final = ("blocked", "breaker_open", "breaker_half_open")
-"""What :meth:`Insight.closed` tells of a gate."""
+"""Reasons that :meth:`Insight.closed` reports."""
 _STATES: Final = ("in_line", "solo", "rate", "concurrency", "not_due", "held")
-"""Causes that say what a delivery is."""
+"""Reasons whose text can follow the word "is"."""
 _WORDS: Final = {
     What.DUE: "due",
     What.SOLO: "to be attempted alone",
@@ -55,7 +56,7 @@ _WORDS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Stands(Record):
-    """How many live deliveries of a target stand alike, and since or from when the first of them does."""
+    """The number of a target's unfinished deliveries in one state, and the earliest due or start time among them."""
 
     state: str
     count: Count
@@ -64,37 +65,37 @@ class Stands(Record):
 
 @dataclass(frozen=True, slots=True)
 class Because(Record):
-    """Why nothing, or what, is happening."""
+    """An explanation of a target's current state."""
 
     kind: str
     """``delivery``, ``destination``, ``tenant``, ``handler`` or ``all``."""
     target: str
-    """The ID or name that it is stored under."""
+    """The target's ID or name as stored in the ledger."""
     name: str
-    """What people call it."""
+    """The target's display name."""
     now_at: int
     text: str
-    """One sentence."""
+    """The main reason, in one sentence."""
     code: str
-    """The cause, as a word."""
+    """The main reason's machine-readable code."""
     since_at: int | None
     until_at: int | None
     also: tuple[Reason, ...]
-    """Further causes, in the order in which they stop to matter, the last first."""
+    """Additional reasons, longest-lasting first."""
     delivery: str | None
-    """The delivery that this is said of; of several, the first of those that wait."""
+    """ID of the delivery being explained. For a group, this is its first waiting delivery."""
     live: tuple[Stands, ...]
-    """What waits for the target, and what runs. Empty for a delivery."""
+    """The target's unfinished deliveries by state. Empty if the target is one delivery."""
     load: Load | None
-    """The load on the target against its ceiling, where something of it is due."""
+    """The target's load and maximum throughput, if any of its deliveries are due."""
     goes_on: bool = False
-    """What waits goes on as ``load`` says: only turns, and limits of the whole target, are in the way."""
+    """Whether the backlog drains as ``load`` predicts: only queueing and target-wide limits delay it."""
     remedies: tuple[str, ...] = ()
-    """What helps where the load on the target is too much."""
+    """Suggested actions if the target is overloaded."""
 
 
 class Insight:
-    """What a fleet does and why. Methods block; from a coroutine use ``to_thread``."""
+    """Explanations and statistics. Methods block; from a coroutine, use ``asyncio.to_thread``."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -108,10 +109,18 @@ class Insight:
         handler: str | None = None,
         credential: str | None = None,
     ) -> Because:
-        """Why nothing is happening to a target: a ``dlv_...`` ID, a destination's name or ID, or a tenant.
+        """Explain why a target is not making progress. Without arguments, explain the whole system.
 
-        The keywords say which of these a name is; ``tenant`` beside a destination says whose. Without any, it is
-        about everything. Raises :class:`NotFound`, and :class:`InvalidInput` for a name that several things have.
+        Args:
+            target: A ``dlv_...`` ID, a destination name or ID, or a tenant name.
+            destination: A destination name or ID, for when ``target`` would be ambiguous.
+            tenant: A tenant name. Combined with a destination, the tenant that owns it.
+            handler: A handler name. Cannot be combined with other arguments.
+            credential: A credential scope. Cannot be combined with other arguments.
+
+        Raises:
+            NotFound: The target does not exist.
+            InvalidInput: The name is ambiguous, or the arguments conflict.
         """
         estimate = self._ledger.estimate()
         named = {"destination": destination, "tenant": tenant, "handler": handler, "credential": credential}
@@ -134,7 +143,7 @@ class Insight:
         return self._ledger.read_sync(query)
 
     def closed(self, found: Sequence[GateView], now: int) -> list[str]:
-        """Why each of these gates is closed, by its blocks and its breaker; as they were read at ``now``."""
+        """Describe the receiver rate limiting and circuit breaker state of each limit scope, as read at ``now``."""
 
         def query(tx: Tx) -> list[str]:
             names = Names(tx)
@@ -146,9 +155,13 @@ class Insight:
         return self._ledger.read_sync(query) if found else []
 
     def figures(self, window_us: int = WINDOW_US) -> Figures:
-        """What the fleet did in the last ``window_us`` microseconds: 1 minute to 6 hours, in whole minutes.
+        """Return statistics for all workers over a recent time window.
 
-        Raises :class:`InvalidInput` for another window.
+        Args:
+            window_us: Length of the window in microseconds, from 1 minute to 6 hours. Resolution is one minute.
+
+        Raises:
+            InvalidInput: The window is out of range.
         """
         if not MINUTE <= window_us <= MAX_WINDOW_US:
             raise InvalidInput("a window is 1 minute to 6 hours", param="window", hint="figures are kept for 6 hours")
@@ -156,11 +169,11 @@ class Insight:
         return self._ledger.read_sync(lambda tx: figured.figures(tx, ledger_now(tx, estimate), window_us))
 
 
-# --- which target ------------------------------------------------------------------------------------
+# --- resolving the target ----------------------------------------------------------------------------
 
 
 def _known(tx: Tx, now: int, gate: Gate) -> Gate:
-    """A handler or a credential scope. Raises :class:`NotFound` for one that left no trace, with those that did."""
+    """Return a handler or credential scope if it exists. Otherwise raise :class:`NotFound` with suggestions."""
     if gate.kind is GateKind.HANDLER:
         known = {row[0] for row in tx.rows(sql("why_handlers"), (load.WORKERS, LOOKED))}
     else:
@@ -225,7 +238,7 @@ def _tenant(tx: Tx, tenant: str) -> Gate:
     return Gate(GateKind.TENANT, tenant)
 
 
-# --- what is said of it ------------------------------------------------------------------------------
+# --- building the explanation ------------------------------------------------------------------------
 
 
 def _delivery(tx: Tx, now: int, seq: int) -> Because:
@@ -268,7 +281,7 @@ def _group(tx: Tx, now: int, gate: Gate) -> Because:
         view, causes = of_delivery(tx, now, found[seen].seq, names)
         one = view.id
         causes = [told for told in causes if due or told.code not in ("rate", "concurrency")]
-        # What keeps back all of the target comes first; what is one delivery's cause is said of that one.
+        # List reasons that block the whole target first. Attribute the others to the individual delivery.
         shared = [told for told in causes if told.over in everybody]
         own = [told for told in causes if told not in shared]
         reasons = [*shared, *(_aside(told, one) for told in own)]
@@ -304,8 +317,8 @@ def _group(tx: Tx, now: int, gate: Gate) -> Because:
 
 
 def _dead(tx: Tx, now: int, gate: Gate, names: Names) -> Reason | None:
-    """What was given up on for a target, why most of it, and where to look. None: nothing."""
-    from redrive.ledger.queries.search import (  # SQLAlchemy takes longer to import than most answers take
+    """Summarize a target's dead letters: count, main cause and a command to list them. Return None if none exist."""
+    from redrive.ledger.queries.search import (  # importing SQLAlchemy takes longer than most queries
         DeadFilter,
         count_dead,
     )
@@ -330,7 +343,7 @@ def _dead(tx: Tx, now: int, gate: Gate, names: Names) -> Reason | None:
 
 
 def _live(tx: Tx, now: int, gate: Gate) -> Live:
-    """What is live of a target, by how it stands."""
+    """Return a target's unfinished deliveries, grouped by state."""
     if gate.kind is GateKind.ALL:
         return load.live(tx, now)
     if gate.kind is not GateKind.CREDENTIAL:
@@ -339,13 +352,13 @@ def _live(tx: Tx, now: int, gate: Gate) -> Live:
 
 
 def _kept_below(meter: Meter, gate: Gate, passed: Sequence[Gate]) -> bool:
-    """Whether a gate that only some of the target's work passes may keep that back now."""
+    """Return whether a limit scope that covers only part of the target's work may be blocking that part."""
     below = (view for view in meter.gates.values() if view.gate not in passed and view.gate.kind is not gate.kind)
     return any(load.closed(view, meter.now) for view in below)
 
 
 def _overloads(meter: Meter, gate: Gate, measured: Load) -> list[Load]:
-    """Where the load on the target stays above the ceiling: at itself, and at limited gates that its work passes."""
+    """Find sustained overloads at the target and at the limit scopes that its deliveries pass through."""
     found = [measured] if measured.over else []
     for over in load.limited_overloads(meter):
         below = Gate(GateKind[over.kind.upper()], over.name)
@@ -355,14 +368,14 @@ def _overloads(meter: Meter, gate: Gate, measured: Load) -> list[Load]:
 
 
 def _said(told: Reason, seen: What, found: Live, one: str, now: int) -> str:
-    """The cause of one delivery, as that one's."""
+    """Phrase one delivery's reason as the explanation for its group."""
     if seen is What.RUNNING:
         return f"nothing waits: the oldest that runs began {at(found[seen].at, now)}"
     return f"{'nothing is due: the first' if seen is What.LATER else 'the oldest'}, {one}, {_lower(told)}"
 
 
 def _aside(told: Reason, one: str) -> Reason:
-    """A further cause of one delivery; one that is a gate's speaks for itself."""
+    """Add the delivery ID to a secondary reason, unless the reason applies to a whole limit scope."""
     if told.code == "age":
         text = told.text.replace("its age budget", f"the age budget of {one}", 1).replace(": it is", ": that one is", 1)
         return replace(told, text=text)
@@ -370,14 +383,14 @@ def _aside(told: Reason, one: str) -> Reason:
 
 
 def _lower(told: Reason) -> str:
-    """``has its next attempt at ...``, ``is not due before ...``; any other cause as it is."""
+    """Turn a reason into a predicate: ``has its next attempt ...``, ``is scheduled for ...``."""
     if told.text.startswith("next attempt"):
         return f"has its {told.text}"
     return f"{'is' if told.code in _STATES else 'waits:'} {told.text}"
 
 
 def _counts(found: Live) -> str:
-    """``12 due, 3 running and 4 waiting for their time``."""
+    """Format counts as ``12 due, 4 scheduled and 3 running``."""
     parts = [f"{found[what].count} {word}" for what, word in _WORDS.items() if what in found]
     return parts[0] if len(parts) == 1 else f"{', '.join(parts[:-1])} and {parts[-1]}"
 

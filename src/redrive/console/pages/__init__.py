@@ -1,1 +1,1 @@
-"""One module for each page: what it asks the use-cases, and what its forms do."""
+"""Console views: one module per page, with its queries and form handlers."""

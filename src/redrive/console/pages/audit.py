@@ -1,4 +1,4 @@
-"""Who changed what, and why?"""
+"""The audit log page and its CSV export."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ _REDRIVES: Final = {
 
 
 def did(one: Change) -> str:
-    """What somebody did, without the ID that stands beside it."""
+    """Describe an audited action without its target ID, which is displayed separately."""
     noun, _, verb = one.entry.action.partition(".")
     if noun == "redrive" and verb in _REDRIVES:
         return f"{_REDRIVES[verb]} a redrive"
@@ -66,7 +66,7 @@ def _filter(visit: Visit) -> AuditFilter:
 
 
 def listed(visit: Visit) -> Response:
-    """What was changed, newest first."""
+    """List audit entries, newest first."""
     names = ("q", "action", "source", "since", "until")
     query = {name: text for name in names if (text := visit.given(name)) is not None}
     if (ends := choosing.between(visit)) is not None:
@@ -93,7 +93,7 @@ def listed(visit: Visit) -> Response:
 
 
 def download(visit: Visit) -> Response:
-    """The same entries as CSV, oldest first, as they are stored."""
+    """Stream the matching entries as CSV, oldest first, with their stored values."""
     entries = visit.app.audit.export(_filter(visit))
 
     def lines() -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Deliveries that match, newest first; and of the dead ones, a way to a redrive of exactly these."""
+"""The delivery list: search, filters, bulk hold and release, and a link to replay the matching dead letters."""
 
 from __future__ import annotations
 
@@ -42,11 +42,11 @@ _DISPOSITIONS: Final = {
 }
 _PAGE: Final = 50
 _AT_ONCE: Final = 500
-"""Deliveries that are held at one press: each is a decision of its own in the audit."""
+"""Maximum number of deliveries held per request. Each hold gets its own audit entry."""
 _PATIENCE_S: Final = 0.1
-"""For how long it is counted what single filters keep out."""
+"""Time budget, in seconds, for counting the matches with each filter removed."""
 _COUNTED: Final = frozenset({"tenant", "destination", "handler"})
-"""Filters by which live deliveries are counted at a glance."""
+"""Filters for which unfinished deliveries can be counted cheaply."""
 _PREFIXES: Final = {"dlv": "deliveries", "rdr": "redrives", "dst": "destinations"}
 
 
@@ -62,43 +62,43 @@ class Line(NamedTuple):
     reason: str | None
     in_doubt: bool
     word: str
-    """What happened, or will happen, at the time beside it."""
+    """Label for the time in ``at``, such as ``accepted`` or ``due``."""
     at: int
     listed_at: int
-    """When it died or was accepted: what the list is in the order of."""
+    """The sort key: when the delivery was dead-lettered or accepted."""
     hold: str | None = None
-    """Why nothing starts it though it waits: ``operator`` where somebody holds it."""
+    """Why a waiting delivery is held. ``operator`` means a manual hold."""
 
 
 class Dropped(NamedTuple):
-    """A filter, and what there is without it."""
+    """A suggestion to remove one filter, with the resulting match count."""
 
     name: str
     text: str
     state: str
     query: Mapping[str, str]
     many: Count | None
-    """None: that would take too long."""
+    """None if counting would take too long."""
 
 
 class Typed(NamedTuple):
-    """What somebody may have meant by a text."""
+    """The results of a text search."""
 
     lines: list[Line]
     alike: list[tuple[str, str]]
-    """Destinations that are called so, and where each is."""
+    """Destinations with the searched name, as (display name, URL)."""
     elsewhere: int
-    """How many there are under other tabs, where this one has none."""
+    """Number of matches in other tabs, if the current tab has none."""
 
 
 def search(visit: Visit) -> Response:
-    """The list; or, for an ID or a destination's name, straight to its page."""
+    """List deliveries, or redirect if the search text is an ID or a destination name."""
     q, state, after = visit.given("q"), visit.given("state") or "all", visit.given("after")
     if state not in STATES:
         raise InvalidInput(f"a state is one of: {', '.join(STATES)}", param="state")
     after = visit.app.operations.begins(after)
     query, dropped, alike = choosing.query(visit), list[Dropped](), list[tuple[str, str]]()
-    begun = visit.given("more") is not None  # as many as can be were held at one press
+    begun = visit.given("more") is not None  # the previous bulk hold reached its limit
     if (ends := choosing.between(visit)) is not None:
         return visit.go("/deliveries", q=q, state=visit.given("state"), **{**query, **ends})
     if q is None:
@@ -139,15 +139,15 @@ def search(visit: Visit) -> Response:
 
 
 def _typed(visit: Visit, q: str, state: str) -> Typed | Response:
-    """What a text means; or, where that is one thing, the way to it."""
+    """Search by text. Return a redirect if the text identifies one object or an event type."""
     if (kind := _PREFIXES.get(q[:3].lower()) if q[3:4] == "_" else None) is not None:
         return visit.go(f"/{kind}/{q}")
     alike = _destinations(visit, q, visit.given("state"))
     if len(alike) == 1:
         return RedirectResponse(alike[0][1], 303)
     named = _called(visit, q)
-    if not named and not alike and "." in q:  # as event types are written
-        # The last day's, since they are looked for among all.
+    if not named and not alike and "." in q:  # looks like an event type
+        # Default to the last day, because this search scans all deliveries.
         query = {**choosing.query(visit), "event": q, "since": visit.given("since") or "24h"}
         return visit.go("/deliveries", **query, state=visit.given("state"))
     lines = [_delivery(visit, one) for one in named if _stands(visit, one, state)]
@@ -155,8 +155,9 @@ def _typed(visit: Visit, q: str, state: str) -> Typed | Response:
 
 
 def hold(visit: Visit) -> Response:
-    """Hold what matches on the tab that the button is on, the newest first, however long it takes to find: all, or so
-    many that the page that follows has the button for the next.
+    """Hold the current tab's matching deliveries, newest first, without a search time limit.
+
+    At most ``_AT_ONCE`` are held. If more remain, the next page offers the button again.
     """
     choosing.check_posted(visit)
     check_reason(visit.form.get("reason", ""))
@@ -175,24 +176,25 @@ def hold(visit: Visit) -> Response:
 
 
 def release(visit: Visit) -> Response:
-    """Release those that were listed, and nothing that somebody has held since."""
+    """Release only the deliveries that the page listed, not any that were held later."""
     choosing.check_posted(visit)
     check_reason(visit.form.get("reason", ""))
     listed = visit.seen.get("held", "").split()[:_PAGE]
-    own = [visit.app.operations.show(one, actor=visit.actor).id for one in listed]  # others' are not there
+    own = [visit.app.operations.show(one, actor=visit.actor).id for one in listed]  # checks access to each
     _each(visit, visit.app.operations.pausing.release, own)
     return visit.go("/deliveries", state="waiting", **choosing.query(visit))
 
 
 def _each(visit: Visit, do: Callable[..., object], deliveries: Sequence[str]) -> None:
     for one in deliveries:
-        with contextlib.suppress(Conflict):  # it is being attempted, has ended, or somebody else was first
+        with contextlib.suppress(Conflict):  # already running, finished or changed by another user
             do(one, reason=visit.form["reason"], actor=visit.actor)
 
 
 def _destinations(visit: Visit, name: str, state: str | None) -> list[tuple[str, str]]:
-    """The destinations that are called so, and where each is: its page; under a tab, that tab of its deliveries. Those
-    of the tenant that is looked at, where it has one.
+    """Find destinations by name, preferring the current tenant's, and return (display name, URL) pairs.
+
+    The URL is the destination's page, or its delivery list if a state tab is selected.
     """
     named = {one: tenant for one, (tenant, called) in visit.destinations.items() if called == name}
     found = []
@@ -206,8 +208,10 @@ def _destinations(visit: Visit, name: str, state: str | None) -> list[tuple[str,
 
 
 def _counts(visit: Visit, query: Mapping[str, str]) -> dict[str, Count]:
-    """How many match, by state. Live ones where a look at these alone tells, and only for who may see everybody's work:
-    whether the count is exact depends on all of it. Finished ones never: they are too many.
+    """Count matches by state.
+
+    Unfinished deliveries are counted only for cheap filters and unrestricted users, because a truncated count reveals
+    other tenants' volume. Delivered and cancelled deliveries are too numerous to count.
     """
     glance = Glance(visit.app.ledger, visit.actor)
     found = {"dead": glance.count(choosing.dead_filter(visit))}
@@ -219,8 +223,9 @@ def _counts(visit: Visit, query: Mapping[str, str]) -> dict[str, Count]:
 
 
 def _without(visit: Visit, state: str, query: Mapping[str, str]) -> Iterator[Dropped]:
-    """What there would be without one of the filters, as far as it is quickly counted; how quickly that is depends on
-    everybody's work, so it is not counted for who may see some of it only.
+    """Yield the match count with each filter removed, within a time budget.
+
+    Restricted users get no counts, because the query time depends on other tenants' volume.
     """
     ends = time.monotonic() + (_PATIENCE_S if visit.actor.sees_all else 0)
     glance = Glance(visit.app.ledger, visit.actor)
@@ -244,19 +249,19 @@ def _without(visit: Visit, state: str, query: Mapping[str, str]) -> Iterator[Dro
 
 
 def _dead(visit: Visit, after: str | None) -> tuple[Sequence[Line], str | None]:
-    """Dead letters, by the very filter by which they are counted, and brought back."""
+    """List dead letters with the same filter that is used to count and replay them."""
     page = Glance(visit.app.ledger, visit.actor).dead(choosing.dead_filter(visit), after=after, limit=_PAGE)
     return [_letter(visit, one) for one in page.items], visit.app.operations.cursor(page.next)
 
 
 def _called(visit: Visit, q: str) -> Sequence[DeliveryView]:
-    """Those that their producer calls so, whatever their state."""
+    """Find deliveries in any state by event ID or idempotency key."""
     found = visit.app.operations.named(q, None if visit.tenant is None else [visit.tenant])
     return [one for one in found if visit.actor.may_publish(one.event_type)]
 
 
 def _stands(visit: Visit, one: DeliveryView, state: str) -> bool:
-    """Whether a delivery is listed under a tab."""
+    """Return whether a delivery belongs in the tab ``state``."""
     if state in ("due", "held") and (one.hold is not None) is not (state == "held"):
         return False
     if state == "due" and one.available_at > visit.now:
@@ -271,7 +276,7 @@ def _others(visit: Visit, state: str, after: str | None) -> tuple[Sequence[Line]
 
 
 def _filter(visit: Visit, state: str) -> DeliveryFilter:
-    """The deliveries that are asked for, whatever their state, or those of one."""
+    """Build a delivery filter from the request and the tab ``state``."""
     return DeliveryFilter(
         tenant=visit.tenant,
         scope=visit.given("scope"),

@@ -1,4 +1,4 @@
-"""One delivery: what happens next and why, whether it may be replayed, and everything that happened."""
+"""The delivery page: current status, replay safety and timeline."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry
 from redrive.recovery.preview import Selection
 
 _QUIET_US: Final = 60_000_000
-"""A dead delivery's time until something follows is shown from so long on."""
+"""Minimum time spent as a dead letter that the timeline shows as a gap."""
 _WAITS: Final = {
     "paused": ("pause", "it is paused"),
     "blocked": ("wait", "everybody was asked to"),
@@ -40,13 +40,13 @@ _WAITS: Final = {
     "turn": ("wait", "its turn has not come"),
 }
 _OF_OTHERS: Final = ("in_line", "solo", "rate", "concurrency", "overload")
-"""What is in its way where others are served."""
+"""Reasons that reveal other tenants' activity."""
 _BY_ALL: Final = ("blocked", "breaker_open", "breaker_half_open")
-"""What answers have closed: the text says how, and for how many attempts, whoever's these were."""
+"""Reasons whose text describes responses and attempt counts, possibly of other tenants."""
 
 
 class Item(NamedTuple):
-    """A line of the timeline: ``kind`` is ``gen``, ``open``, ``gap``, ``ahead`` or nothing."""
+    """A timeline row. ``kind`` is ``gen``, ``open``, ``gap``, ``ahead`` or empty."""
 
     kind: str
     when: str
@@ -61,7 +61,7 @@ class Item(NamedTuple):
 
 
 def show(visit: Visit) -> Response:
-    """The page."""
+    """Render a delivery's page."""
     operations, number = visit.app.operations, visit.request.path_params["id"]
     view = operations.show(number, actor=visit.actor)
     visit.about(view.tenant)
@@ -88,16 +88,16 @@ def show(visit: Visit) -> Response:
 
 
 def download(visit: Visit) -> Response:
-    """The delivery and its timeline as JSON, as the API has them."""
+    """Return the delivery and its timeline as JSON, in the API's format."""
     view = visit.app.operations.show(visit.request.path_params["id"], actor=visit.actor)
     entries = [one.as_dict() for one in visit.app.operations.timeline(view.id, actor=visit.actor)]
     return JSONResponse({**view.as_dict(), "timeline": entries})
 
 
 def may(view: DeliveryView, policy: Policy, repeats: int) -> str:
-    """Whether it may be replayed without doing its work twice: ``yes``, ``no``, or ``ask`` its receiver first.
+    """Return whether a replay is safe from duplicate effects: ``yes``, ``no`` or ``ask`` (check with the receiver).
 
-    That a webhook's policy retries what is in doubt shows nothing: only repeats that were reported do.
+    A policy that retries unknown outcomes does not prove that the receiver deduplicates. Only reported duplicates do.
     """
     kept = left_out(Facts(view.effect, 0), policy)
     if kept is LeftOut.APPLIED:
@@ -107,35 +107,35 @@ def may(view: DeliveryView, policy: Policy, repeats: int) -> str:
 
 
 def _asked(visit: Visit) -> tuple[DeliveryView, str]:
-    """The delivery that a form is about, and the reason that is given. Raises :class:`NotFound` for one of others'."""
+    """Return the form's delivery and reason. Raises :class:`NotFound` if the user cannot see the delivery."""
     view = visit.app.operations.show(visit.request.path_params["id"], actor=visit.actor)
     visit.about(view.tenant)
     return view, visit.form.get("reason", "")
 
 
 def hold(visit: Visit) -> Response:
-    """Let nothing start it until somebody releases it."""
+    """Hold the delivery until an operator releases it."""
     view, reason = _asked(visit)
     visit.app.operations.pausing.hold(view.id, reason=reason, actor=visit.actor)
     return visit.go(f"/deliveries/{view.id}")
 
 
 def release(visit: Visit) -> Response:
-    """Let it start again."""
+    """Remove the delivery's hold."""
     view, reason = _asked(visit)
     visit.app.operations.pausing.release(view.id, reason=reason, actor=visit.actor)
     return visit.go(f"/deliveries/{view.id}")
 
 
 def cancel(visit: Visit) -> Response:
-    """Withdraw it for good; one that is being attempted once that has ended, unless it was delivered then."""
+    """Cancel the delivery permanently. A running attempt finishes first and can still succeed."""
     view, reason = _asked(visit)
     visit.app.operations.cancel(view.id, reason=reason, actor=visit.actor)
     return visit.go(f"/deliveries/{view.id}")
 
 
 def settle(visit: Visit) -> Response:
-    """What whoever receives it has said: bring it back, or close it, since it took effect or is not wanted any more."""
+    """Resolve a dead letter: go on to plan a replay, or discard it as already applied or no longer needed."""
     view, said_ = _asked(visit)
     check_reason(said_)
     effect = visit.form.get("effect")
@@ -147,7 +147,7 @@ def settle(visit: Visit) -> Response:
 
 
 def headline(visit: Visit, view: DeliveryView, attempts: Sequence[AttemptView], because: Because) -> Headline:
-    """What happens to it next, and why."""
+    """Summarize the delivery's state and next step."""
     now, target = visit.now, visit.called(view.destination) if view.destination else view.handler
     mine = [one for one in attempts if one.generation == view.generation]
     last = mine[-1] if mine else None
@@ -185,7 +185,7 @@ def headline(visit: Visit, view: DeliveryView, attempts: Sequence[AttemptView], 
 
 
 def _known(visit: Visit, because: Because) -> list[Reason]:
-    """Why it waits, as the ledger has it; of turns and places only to those who may know of others' work."""
+    """Return the reasons for waiting, hiding those that would reveal other tenants' work to a restricted user."""
     reasons = [Reason(because.code, because.text), *because.also]
     if visit.actor.sees_all:
         return reasons
@@ -211,7 +211,7 @@ def _dead(view: DeliveryView, target: str, last: AttemptView | None, because: Be
 
 
 def items(view: DeliveryView, entries: Sequence[TimelineEntry], now: int) -> Iterator[Item]:
-    """The timeline as the page shows it: retries with the attempt that asked for them, and time without any event."""
+    """Yield timeline rows, merging each retry into the attempt that caused it and marking idle gaps."""
     retries = {entry.facts.get("fence"): entry for entry in entries if entry.kind == "retry"}
     died_at: int | None = None
     for entry in entries:

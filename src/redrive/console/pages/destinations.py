@@ -1,4 +1,4 @@
-"""Destinations: how each does, since when and why; and pausing, resuming, testing and enabling one."""
+"""Destination pages: health and history, and forms to pause, resume, test and enable a destination."""
 
 from __future__ import annotations
 
@@ -28,18 +28,18 @@ _DONE: Final = 12
 
 
 class Trial(NamedTuple):
-    """What the last test of a destination showed: it ``works``, it ``fails``, or it was ``changed`` since.
+    """The result of a destination's last test.
 
-    Without any it is ``untested``, or ``changed`` and not tested yet.
+    ``shows`` is ``works``, ``fails``, ``untested``, or ``changed`` if the latest settings have not been tested.
     """
 
     shows: str
     said: str
-    """``failed: status 401 after 2 ms``."""
+    """The result as text, such as ``failed: status 401 after 2 ms``."""
 
 
 def listed(visit: Visit) -> Response:
-    """All of them, the worst first."""
+    """List destinations, least healthy first."""
     found = [one for one in Overview(visit.app.ledger).destinations(tenant=visit.tenant) if one.destination]
     bad = sum(one.does >= Does.BREAKER for one in found)
     back = sum(0 < one.does < Does.BREAKER for one in found)
@@ -60,7 +60,7 @@ def listed(visit: Visit) -> Response:
 
 
 def why(one: Standing) -> str:
-    """What there is to say of how it does."""
+    """Return the reason that a destination is unhealthy, or an empty string."""
     return one.why or reason(one) if one.does else ""
 
 
@@ -69,7 +69,7 @@ def _id(visit: Visit) -> str:
 
 
 def _standing(visit: Visit) -> Standing:
-    """The one that is asked for. Raises :class:`NotFound` where nothing is known of it, or it is another tenant's."""
+    """Return the requested destination's health. Raises :class:`NotFound` if it is unknown or another tenant's."""
     one = _id(visit)
     if one not in visit.destinations and visit.actor.tenants is not None:
         raise NotFound(f"there is no destination {one}", param="id")
@@ -84,7 +84,7 @@ def _standing(visit: Visit) -> Standing:
 
 
 def show(visit: Visit) -> Response:
-    """One of them."""
+    """Render a destination's page."""
     standing = _standing(visit)
     since = standing.since_at if standing.does is Does.FAILS else None
     answers, slices = Overview(visit.app.ledger).history(standing.destination, _WINDOW_US, failing_since_at=since)
@@ -125,12 +125,12 @@ def show(visit: Visit) -> Response:
 
 
 def gate_at(visit: Visit, gate: Gate) -> GateView | None:
-    """What is in force somewhere."""
+    """Return the current limits and state of a limit scope."""
     return next((one for one in visit.app.limits.list() if one.gate == gate), None)
 
 
 def _set_by(visit: Visit, gate: GateView | None) -> str:
-    """Who has set its limits."""
+    """Describe where a destination's limits came from."""
     if gate is None or gate.origin is None:
         return ""
     if gate.origin != OPERATOR:
@@ -139,7 +139,7 @@ def _set_by(visit: Visit, gate: GateView | None) -> str:
 
 
 def trial(done: Iterable[TimelineEntry], since: int) -> Trial:
-    """What the last test since then showed of a destination; ``done`` is what was done to it, the newest first."""
+    """Return the result of the last test after ``since``. ``done`` is the destination's history, newest first."""
     changed = False
     for one in done:
         if one.at <= since:
@@ -156,7 +156,7 @@ def _succeeded(tested: TimelineEntry) -> bool:
 
 
 def _told(visit: Visit, standing: Standing, one: TimelineEntry) -> tuple[int, str, str, str]:
-    """When something was done to it, icon, tone, and what: on its own page without its name."""
+    """Format a history entry as (time, icon, tone, text), omitting the destination's own name."""
     icon, tone = {"gate.paused": ("pause", ""), "gate.resumed": ("go", "")}.get(one.kind, ("", ""))
     if one.kind == "destination.tested":
         icon, tone = ("yes", "ok") if _succeeded(one) else ("dead", "bad")
@@ -203,7 +203,7 @@ def _headline(visit: Visit, one: Standing, showed: Trial) -> Headline:
     return Headline("ok", "off", f"It works: the last success was at {clock(seen.succeeded_at, now)}", wait)
 
 
-# --- what is done to it ------------------------------------------------------------------------------
+# --- actions -----------------------------------------------------------------------------------------
 
 
 def _gate(visit: Visit) -> Gate:
@@ -215,7 +215,7 @@ def _back(visit: Visit) -> Response:
 
 
 def pause(visit: Visit) -> Response:
-    """Let nothing start there. Ages stand still meanwhile."""
+    """Pause the destination. Its deliveries do not expire while paused."""
     _standing(visit)
     lasts = visit.form.get("until", "")
     visit.app.operations.pausing.pause(
@@ -229,21 +229,21 @@ def pause(visit: Visit) -> Response:
 
 
 def resume(visit: Visit) -> Response:
-    """End the pause."""
+    """Resume the destination."""
     _standing(visit)
     visit.app.operations.pausing.resume(_gate(visit), reason=visit.form.get("reason", ""), actor=visit.actor)
     return _back(visit)
 
 
 def test(visit: Visit) -> Response:
-    """Send it one signed event now."""
+    """Send a signed test event to the destination."""
     _standing(visit)
     visit.app.destinations.test(_id(visit), actor=visit.actor, reason=visit.form.get("reason") or None)
     return _back(visit)
 
 
 def enable(visit: Visit) -> Response:
-    """Let it receive again, and release what was held for it."""
+    """Enable the destination and release the deliveries held for it."""
     _standing(visit)
     reason_ = visit.form.get("reason", "")
     check_reason(reason_)

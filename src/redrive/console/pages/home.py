@@ -1,4 +1,4 @@
-"""Why is it stopped? The cause in a sentence, the next step, and dead letters by destination and reason."""
+"""The overview page: the main problem, the next step, and dead letters by destination and reason."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ _GROUPS: Final = {
     "Answered with an error": ("credential_refused", "http_4xx", "gone", "http_429", "http_5xx", "http_3xx"),
     "No clear answer": ("timeout_sent", "connection_lost", "bad_response", "http_gateway", "worker_lost"),
 }
-"""Reasons by what a replay would risk; all others are about the work itself."""
+"""Failure categories grouped by the risk of replaying them. The rest go under ``_OWN``."""
 _OWN: Final = "The work itself"
 _MATTER: Final[Mapping[str, str]] = {
     Category.CREDENTIAL_REFUSED: ": its key, its secret",
@@ -51,19 +51,19 @@ _MATTER: Final[Mapping[str, str]] = {
     Category.GONE: ": its address",
     Category.HTTP_3XX: ": its address",
 }
-"""What may have changed at a receiver."""
+"""Endings for "check the receiver", by failure category."""
 _STANDS: Final[Mapping[Does, str]] = {
     Does.BLOCKED: "asked everybody to wait",
     Does.PAUSED: "is paused",
     Does.DISABLED: "is disabled",
 }
 _CLOSED: Final = frozenset({"paused", "disabled", "blocked", "breaker_open", "breaker_half_open"})
-"""Causes by which something is kept back however much else there is to do."""
+"""Reasons that block deliveries regardless of load."""
 _UNCLEAR: Final = frozenset(_GROUPS["No clear answer"])
 
 
 class Headline(NamedTuple):
-    """The answer: an icon, its tone, one sentence, and what follows from it."""
+    """A page's status summary: icon, colour class, title and explanation."""
 
     icon: str
     tone: str
@@ -72,7 +72,7 @@ class Headline(NamedTuple):
 
 
 def show(visit: Visit) -> Response:
-    """The first page."""
+    """Render the overview page."""
     since = visit.given("since") or "3h"
     overview = Overview(visit.app.ledger)
     found = overview.situation(duration_us(since, "since"), tenant=visit.tenant)
@@ -119,7 +119,7 @@ def show(visit: Visit) -> Response:
 
 
 def _in_the_way(found: Situation) -> PauseView | None:
-    """The pause that keeps back what has waited for longest, or else the first that there is."""
+    """Return the pause that blocks the stuck delivery, or the first pause if no delivery is stuck."""
     if found.stuck is None:
         return next(iter(found.pauses), None)
     why = found.stuck.reason
@@ -127,13 +127,13 @@ def _in_the_way(found: Situation) -> PauseView | None:
 
 
 def over(visit: Visit, pause: PauseView) -> str:
-    """Where a pause stands, as commands take it."""
+    """Return the CLI options that identify a pause's scope."""
     tenant, name = visit.destinations.get(pause.name, (None, pause.name))
     return f"--{pause.kind} {quoted(name)}" + (f" --tenant {quoted(tenant)}" if tenant else "")
 
 
 def _last(visit: Visit, found: Situation) -> DeadLetterView | None:
-    """The newest dead letter of jobs that fail: they have no destination that could be looked at."""
+    """Return the newest dead letter of failing jobs that have no destination page to link to."""
     if found.cause is not Cause.FAILING or found.worst is None or found.worst.destination:
         return None
     chosen = DeadFilter(tenant=visit.tenant, destination="")
@@ -141,19 +141,19 @@ def _last(visit: Visit, found: Situation) -> DeadLetterView | None:
 
 
 def link(standing: Standing) -> str:
-    """A destination in an address."""
+    """Return a destination's query parameter value."""
     return standing.destination or NOWHERE
 
 
 def sign(standing: Standing) -> Sign:
-    """How a destination does, in a word."""
+    """Return a destination's status badge."""
     if standing.does is Does.FAILS and standing.answers is not None and standing.answers.category in REFUSALS:
         return REFUSES
     return DOES[standing.does]
 
 
 def columns(standings: Sequence[Standing]) -> list[tuple[str, list[str]]]:
-    """The reasons that there are, in their groups."""
+    """Group the failure categories present into table columns."""
     there = {category for one in standings for category in one.dead}
     grouped = {category for members in _GROUPS.values() for category in members}
     found = [(name, [one for one in members if one in there]) for name, members in _GROUPS.items()]
@@ -162,7 +162,7 @@ def columns(standings: Sequence[Standing]) -> list[tuple[str, list[str]]]:
 
 
 def matter(standing: Standing) -> str:
-    """What to look at on the receiver's side, as far as its answers tell."""
+    """Suggest which part of the receiver to check, based on its responses."""
     seen = standing.answers
     if seen is None or seen.category is None:
         return ""
@@ -170,7 +170,7 @@ def matter(standing: Standing) -> str:
 
 
 def reason(standing: Standing) -> str:
-    """What somebody who pauses a destination would say: ``answered 401 since 01:52 UTC``."""
+    """Suggest a reason for pausing a destination: ``returned 401 since 01:52 UTC``."""
     seen = standing.answers
     if seen is None or standing.since_at is None or seen.category is None:
         return ""
@@ -179,7 +179,7 @@ def reason(standing: Standing) -> str:
 
 
 def headline(visit: Visit, found: Situation) -> Headline:
-    """The fleet in one sentence."""
+    """Summarize the overall status."""
     worst, now, due = found.worst, found.now_at, found.due
     many = plural(due.count, "delivery") if not due.more else f"{due} deliveries"
     oldest = "" if found.oldest_due_us is None else f", the oldest for {lasting(found.oldest_due_us)}"
@@ -228,14 +228,14 @@ def _are(count: int, one: str = "is", many: str = "are") -> str:
 
 
 def waiting(one: Standing) -> str:
-    """``1 delivery waits``, ``640 deliveries or more wait``."""
+    """Format a backlog as ``1 delivery is waiting`` or ``640 deliveries or more are waiting``."""
     if one.more:
         return f"{plural(one.waits, 'delivery')} or more wait"
     return f"{plural(one.waits, 'delivery')} {_are(one.waits, 'waits', 'wait')}"
 
 
 def _waits(visit: Visit, found: Situation, many: str) -> Headline:
-    """What has been due for long, or else what somebody has paused."""
+    """Summarize the stuck delivery, or else the active pauses."""
     now = found.now_at
     if found.stuck is not None:
         title = f"{many} {_are(found.due.count)} due, the oldest for {lasting(now - found.stuck.since_at)}"
@@ -248,12 +248,12 @@ def _waits(visit: Visit, found: Situation, many: str) -> Headline:
 
 
 def _paused(visit: Visit, pause: PauseView) -> str:
-    """What is paused, as people call it."""
+    """Return the display name of a pause's scope."""
     return visit.called(pause.name) if pause.kind == GateKind.DESTINATION.label else f"{pause.kind} {pause.name}"
 
 
 def _why(visit: Visit, stuck: Stuck) -> str:
-    """What is in its way. Whoever may see some tenants only is told nothing of what all of them share."""
+    """Explain a stuck delivery, hiding details of shared resources from tenant-restricted users."""
     reason, tenants = stuck.reason, visit.actor.tenants
     if tenants is None or reason.code == "no_worker":
         return reason.text
@@ -263,7 +263,7 @@ def _why(visit: Visit, stuck: Stuck) -> str:
 
 
 def _others_go_on(visit: Visit, found: Situation) -> bool:
-    """Whether the worst destination is all that is held back."""
+    """Return whether the least healthy destination is the only one blocked."""
     if len(found.pauses) > 1 or any(one.does and one.waits for one in found.standings[1:]):
         return False
     if visit.tenant is not None and found.stuck is not None:
@@ -301,7 +301,7 @@ def _failing(visit: Visit, worst: Standing, now: int) -> Headline:
 
 
 def _consequence(seen: Answers | None, worst: Standing, now: int) -> str:
-    """What its answers mean for what waits."""
+    """Explain how a destination's failures affect its waiting deliveries."""
     tried = "Each delivery is tried again until its attempts or its age run out, and is dead then."
     if worst.does is Does.BREAKER and worst.until_at is not None:
         others = "; the others wait and spend no attempt" if worst.waits else ""

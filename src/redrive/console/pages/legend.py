@@ -1,4 +1,4 @@
-"""What does this sign mean?"""
+"""The help page."""
 
 from __future__ import annotations
 
@@ -8,5 +8,5 @@ from redrive.console.request_context import Visit
 
 
 def show(visit: Visit) -> Response:
-    """Signs and keys."""
+    """Render the status legend and keyboard shortcuts."""
     return visit.page("help.html", "", "Signs and keys")

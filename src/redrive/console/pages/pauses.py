@@ -1,4 +1,4 @@
-"""The pauses in force, whatever they stand over, and ending one."""
+"""The list of active pauses, with a form to resume each."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _KINDS: Final = {kind.label: kind for kind in GateKind}
 
 
 def listed(visit: Visit) -> Response:
-    """All of them that whoever looks may know of."""
+    """List the pauses visible to the user."""
     return visit.page(
         "pauses.html",
         "",
@@ -26,7 +26,7 @@ def listed(visit: Visit) -> Response:
 
 
 def resume(visit: Visit) -> Response:
-    """End one: what waits there may start."""
+    """End a pause, so that its waiting deliveries can start."""
     kind = _KINDS.get(visit.form.get("kind", ""))
     if kind is None:
         raise InvalidInput(f"a pause stands over one of: {', '.join(_KINDS)}", param="kind")

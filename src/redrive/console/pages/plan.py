@@ -1,4 +1,4 @@
-"""The page on which a redrive is planned: what would go out, what not and why; and making the plan."""
+"""The new replay page: a preview of included and excluded dead letters, and plan creation."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from redrive.recovery.plans import RATE, Pacing
 from redrive.recovery.preview import Selection, Survey
 
 _PRESSED_S: Final = 60
-"""For how long the same form, posted again, leads to the plan that it has made."""
+"""Seconds during which resubmitting the same form returns the existing plan."""
 _FLAGS: Final = {
     "tenant": "tenant",
     "destination": "destination",
@@ -42,11 +42,11 @@ _FLAGS: Final = {
     "until": "until",
     "redrive": "redrive",
 }
-"""The same choice on the command line."""
+"""Query parameter names mapped to CLI options."""
 
 
 def selection(visit: Visit) -> Selection:
-    """The dead letters that the address or the form names."""
+    """Build the dead-letter selection from the request."""
     one = visit.given("delivery")
     settled = visit.given("settled") is not None
     if one is None:
@@ -55,7 +55,7 @@ def selection(visit: Visit) -> Selection:
 
 
 def pacing(visit: Visit) -> Pacing:
-    """How it is to go out, as the form says. Raises :class:`InvalidInput`."""
+    """Parse the form's rate, canary size, halt threshold and attempts. Raises :class:`InvalidInput`."""
     rate = visit.form.get("rate", "").strip()
     return Pacing(
         rate=Rate.parse(f"{rate}/s" if rate.isdecimal() else rate),
@@ -72,26 +72,28 @@ def _whole(text: str, param: str) -> int:
 
 
 class Looking(NamedTuple):
-    """What is known of very many before each is looked at."""
+    """Metadata of a large preview that runs in the background."""
 
     counts: Sequence[DeadCount]
     frozen: Mapping[str, str]
-    """The choice as an address has it."""
+    """The selection as query parameters, with absolute times."""
     begun_at: int
 
 
 class Making(NamedTuple):
-    """A plan of very many that is being made."""
+    """Metadata of a large plan that is being created in the background."""
 
     form: Mapping[str, str]
     many: int
     number: str
-    """In the address of the page that waits for it."""
+    """The task ID in the progress page's URL."""
 
 
 class Look(NamedTuple):
-    """What a selection is made of: as it is ``now``, and as it would be once nothing is paused, where that keeps all of
-    it back.
+    """A preview of a selection.
+
+    ``now`` is the current result. ``found`` is the same, unless nothing can be replayed because of pauses; it then
+    shows the result after resuming.
     """
 
     now: Survey
@@ -108,13 +110,13 @@ class Look(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class _Summed(Survey):
-    """A survey without each single dead letter, which may be kept while somebody reads the page."""
+    """A survey without its individual dead letters, small enough to cache."""
 
     many: int = 0
 
     @property
     def selected(self) -> int:
-        """How many go again."""
+        """Number of dead letters to replay."""
         return self.many
 
 
@@ -144,13 +146,14 @@ def _summed(found: Survey) -> Survey:
 
 
 def _counted(visit: Visit, chosen: Selection) -> Sequence[DeadCount]:
-    """What matches, by destination and reason, whatever it may have done: that takes a look at each."""
+    """Count matches by destination and reason, ignoring the outcome filter, which must inspect each dead letter."""
     return () if chosen.deliveries else visit.app.operations.dead_counts(replace(chosen.filter, ambiguous=None))
 
 
 def _frozen(visit: Visit, chosen: Selection, query: Mapping[str, str]) -> tuple[Selection, dict[str, str]]:
-    """The same choice with its times as they are now, and as an address has it: what is shown is what will be planned,
-    and nothing that dies from now on. One delivery that is named is meant whenever it died.
+    """Pin the selection's time range, and return it with the equivalent query parameters.
+
+    This keeps dead letters created after the preview out of the plan. A selection by delivery ID is left unchanged.
     """
     if chosen.deliveries:
         return chosen, dict(query)
@@ -160,14 +163,14 @@ def _frozen(visit: Visit, chosen: Selection, query: Mapping[str, str]) -> tuple[
 
 
 def _name(visit: Visit, query: Mapping[str, str]) -> Hashable:
-    """Of a look at all that an address chooses. It is another one for who sees other work, and under other pauses."""
+    """Return a preview's cache key, which includes the user's access restrictions and the active pauses."""
     paused = frozenset((one.kind, one.name, one.paused_at) for one in visit.pauses)
     whose = (visit.actor.tenants, visit.actor.event_types, visit.tenant)
     return ("look", *whose, paused, visit.given("settled"), frozenset(query.items() - {("tenant", visit.tenant)}))
 
 
 def new(visit: Visit) -> Response:
-    """What would go out, and what not. Changes nothing. Very many are counted now, and looked at beside the page."""
+    """Preview a replay without changing anything. Large selections are inspected in the background."""
     chosen, query = selection(visit), choosing.query(visit)
     task = visit.late.find(_name(visit, query)) if visit.form or visit.given("each") is not None else None
     if task is None or (task.age_s > late.GOOD_S and not visit.form):
@@ -206,14 +209,14 @@ def new(visit: Visit) -> Response:
 
 
 def _address(visit: Visit, query: Mapping[str, str]) -> dict[str, str | None]:
-    """All that the address of a plan says, but for ``each``."""
+    """Return the preview page's query parameters, except ``each``."""
     return {**query, "settled": visit.given("settled"), "reason": visit.request.query_params.get("reason")}
 
 
 def _plan(
     visit: Visit, chosen: Selection, look: Look, frozen: Mapping[str, str], looked_at: int | None = None
 ) -> Response:
-    """The page of a plan that could be made. ``looked_at``: when each of very many was."""
+    """Render the preview. ``looked_at`` is the start time of a background preview."""
     now, found = look.now, look.found
     query = choosing.query(visit)
     kept = [one for one in (LeftOut.PAUSED, LeftOut.DESTINATION_DISABLED) if one in now.left_out]
@@ -256,12 +259,12 @@ def _plan(
 
 
 def _shown(found: Survey, *, second: bool) -> str:
-    """What a page has said would be done: it is compared when somebody presses the button."""
+    """Return a fingerprint of the previewed action, which is checked when the form is submitted."""
     return f"{'approve' if second else 'send'} {found.digest}"
 
 
 def _shut(visit: Visit, found: Survey) -> dict[str, Any]:
-    """Where nothing goes out to, if that is one destination; and what its last test showed, if it is paused itself."""
+    """Return the excluded destination, if there is only one, and its last test result if it is paused."""
     to = {group.destination for group in found.groups if group.left_out}
     shut = next(iter(to)) if len(to) == 1 else None
     pause = next((one for one in visit.pauses if (one.kind, one.name) == ("destination", shut)), None)
@@ -272,7 +275,7 @@ def _shut(visit: Visit, found: Survey) -> dict[str, Any]:
 
 
 def _bound(visit: Visit, found: Survey) -> str | None:
-    """What would be refused, so that the page leads around it: ``tenants``, ``many`` or ``proof``."""
+    """Return the rule that would reject the plan (``tenants``, ``many`` or ``proof``), so the page can advise."""
     rules = visit.app.plans.rules()
     ceiling = rules.ceiling(visit.actor.role)
     if len(found.tenants) > 1 and visit.actor.role < Role.APPROVER:
@@ -283,13 +286,13 @@ def _bound(visit: Visit, found: Survey) -> str | None:
 
 
 def _mended(visit: Visit, found: Survey) -> str:
-    """What the ledger itself knows to be different by now, as a reason to begin with."""
+    """Suggest a replay reason from the fixes recorded in the ledger."""
     known = [dated(one.text, visit.now) for one in found.evidence]
     return "; ".join(known[:3]) if all(one.ok for one in found.evidence) else ""
 
 
 def options(visit: Visit, query: Mapping[str, str]) -> list[str]:
-    """The same choice on the command line, with the destination's name."""
+    """Return the equivalent CLI options, using the destination's name instead of its ID."""
     named = dict(query)
     if named.get("destination") in visit.destinations:
         tenant, name = visit.destinations[named["destination"]]
@@ -299,9 +302,9 @@ def options(visit: Visit, query: Mapping[str, str]) -> list[str]:
 
 
 def create(visit: Visit) -> Response:
-    """Freeze the plan; one that nobody else has to approve goes out at once. Pressed twice, it is one plan.
+    """Create the plan, and start it unless it needs approval. A double submission creates one plan.
 
-    If it is not what the page has shown any more, nothing is done, and the page comes again as it is now.
+    If the selection no longer matches the preview, nothing is created and the updated preview is shown.
     """
     choosing.check_posted(visit)
     chosen, how, reason = selection(visit), pacing(visit), visit.form.get("reason", "")
@@ -314,7 +317,7 @@ def create(visit: Visit) -> Response:
         try:
             return _make(visit, chosen, how, reason, beside=beside)
         except Forbidden as exc:
-            if beside:  # whoever looks for it later is told, and has not asked again
+            if beside:  # audit here, because the progress page only displays the error
                 visit.refusals.tell(visit.actor, "plan a redrive", exc.message)
             raise
 
@@ -334,11 +337,11 @@ def create(visit: Visit) -> Response:
 
 
 def _make(visit: Visit, chosen: Selection, how: Pacing, reason: str, *, beside: bool) -> str:
-    """Make the plan if it is what the page has shown, and start it if nobody has to approve it; its ID."""
+    """Create the plan if it matches the preview, start it unless it needs approval, and return its ID."""
     look = _look(visit, chosen)
     second = visit.app.plans.rules().needs_second(look.now.selected)
     if look.now.selected and visit.seen.get("plan") != _shown(look.now, second=second):
-        if beside:  # the page that follows shows this look, and not the one before
+        if beside:  # replace the cached preview, so that the next page shows the current selection
             query = choosing.query(visit)
             about = Looking(_counted(visit, chosen), query, visit.now)
             visit.late.begin([_name(visit, query)], look.summed, about=about, beside=False)
@@ -351,7 +354,7 @@ def _make(visit: Visit, chosen: Selection, how: Pacing, reason: str, *, beside: 
 
 
 def making(visit: Visit) -> Response:
-    """A plan of very many that is being made; then that plan, or why there is none."""
+    """Show progress while a large plan is created, then redirect to the plan or show the error."""
     task = visit.late.find((str(visit.actor), visit.request.path_params["number"]))
     if task is None:
         raise NotFound("that is not being made any more", hint="if it was made, it is among the redrives")

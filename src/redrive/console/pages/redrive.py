@@ -1,4 +1,4 @@
-"""One redrive: its approval, how far it is, and its report; and everything that is decided about it."""
+"""The replay page: approval, progress, report and controls."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ from redrive.recovery.preview import Group
 
 _PAGE: Final = 1_000
 _STILL_DEAD: Final = ("held", "expired", "elsewhere")
-"""Why something was skipped that another plan may have."""
+"""Skip reasons that leave a dead letter available to another plan."""
 _SEEN: Final = "seen"
-"""In an address: what has changed since a plan was frozen, as it was seen last."""
+"""Value of the ``changes`` query parameter that shows the cached comparison."""
 _STEPS: Final = {
     "redrive.plan": ("plan", "", "Asked for"),
     "redrive.approve": ("yes", "", "Approved"),
@@ -49,7 +49,7 @@ _STEPS: Final = {
 
 
 def show(visit: Visit) -> Response:
-    """The page, whichever state it is in."""
+    """Render the page for the replay's current state."""
     view = _found(visit)
     standing, now = view.standing(visit.now), visit.now
     steps = visit.app.audit.list(AuditFilter(target=view.id), limit=100, actor=visit.actor).items
@@ -58,7 +58,7 @@ def show(visit: Visit) -> Response:
     asked = visit.given("changes") if planned and view.needs_approval else None
     changes = None if asked is None else _changes(visit, view, seen=asked == _SEEN)
     if changes is not None and view.selected > late.QUICK and asked != _SEEN:
-        return visit.go(f"/redrives/{view.id}", changes=_SEEN)  # which can be refreshed without another look
+        return visit.go(f"/redrives/{view.id}", changes=_SEEN)  # refreshing this URL reuses the result
     return visit.page(
         "redrive-plan.html" if planned else "redrive.html",
         "redrives",
@@ -90,9 +90,7 @@ def show(visit: Visit) -> Response:
 
 
 def _changes(visit: Visit, view: RedriveView, *, seen: bool) -> Task:
-    """What has changed since a plan was frozen: each of its dead letters is looked at, and all that match now; or, with
-    ``seen``, what came of the last such look, if there was one lately.
-    """
+    """Compare a plan with the dead letters that match now. With ``seen``, reuse a recent result."""
     name = ("changes", view.id, visit.actor.tenants, visit.actor.event_types)
     last = visit.late.find(name) if seen else None
     if last is not None and last.age_s <= late.GOOD_S:
@@ -106,7 +104,7 @@ def _changes(visit: Visit, view: RedriveView, *, seen: bool) -> Task:
 
 
 def _second(visit: Visit, view: RedriveView) -> Iterator[Check]:
-    """Whether somebody else approves it, where that is needed."""
+    """Yield the approval check, if the plan is awaiting approval."""
     if view.awaits_approval and visit.may(Role.APPROVER) and not is_same_person(visit.actor, view.author):
         yield Check("yes", "ok", "A second person", "You: an approver, and not who asked")
     elif view.awaits_approval:
@@ -114,14 +112,14 @@ def _second(visit: Visit, view: RedriveView) -> Iterator[Check]:
 
 
 def canary(first: Mapping[str, int]) -> str:
-    """How those ended that went first."""
+    """Summarize the outcomes of the canary batch."""
     told = f"{first.get('delivered', 0):,} of {sum(first.values()):,} were delivered"
     others = {"failed": "failed again", "skipped": "skipped", "under_way": "under way", "to_go": "still to go"}
     return ", ".join([told, *(f"{first[state]:,} {word}" for state, word in others.items() if state in first)])
 
 
 def _pace(visit: Visit, view: RedriveView) -> Bars | None:
-    """What went out lately, while it goes out or stands still."""
+    """Chart the recent throughput of a running or halted replay."""
     if view.standing(visit.now) not in (State.RELEASING, State.HALTED) or view.started_at is None:
         return None
     since, went_out = Overview(visit.app.ledger).went_out(view.number, view.reached)
@@ -129,7 +127,7 @@ def _pace(visit: Visit, view: RedriveView) -> Bars | None:
 
 
 def download(visit: Visit) -> Response:
-    """What became of each delivery, as CSV, the oldest first."""
+    """Stream each delivery's result as CSV, oldest first."""
     view = _found(visit)
 
     def items() -> Iterator[Item]:
@@ -154,13 +152,13 @@ def _found(visit: Visit) -> RedriveView:
 
 
 def typed(visit: Visit, view: RedriveView) -> str:
-    """What an approver types, so that nobody approves by habit: the destination's name, or how many deliveries."""
+    """Return the confirmation text that prevents accidental approval: the destination name or the delivery count."""
     found = {group["destination"] for group in view.shown.get("groups", ()) if group["again"]}
     return visit.called(found.pop()) if len(found) == 1 else str(view.selected)
 
 
 def step(one: Change) -> tuple[int, str, str, str]:
-    """When, icon, tone and words of one decision."""
+    """Format an audit entry as (time, icon, tone, text)."""
     entry = one.entry
     icon, tone, word = _STEPS.get(entry.action, ("", "", one.did))
     by = "" if entry.actor == "redrive" else f" by {entry.actor}"
@@ -170,7 +168,7 @@ def step(one: Change) -> tuple[int, str, str, str]:
 
 
 def headline(visit: Visit, view: RedriveView) -> Headline:
-    """How far it is, in one sentence."""
+    """Summarize a replay's progress."""
     now, progress, to = visit.now, view.progress, visit.targets(view)
     standing = view.standing(now)
     if standing is State.PLANNED:
@@ -205,7 +203,7 @@ def headline(visit: Visit, view: RedriveView) -> Headline:
     return Headline("off", "off", title, f"{lead} They stay dead, and other plans may have them.")
 
 
-# --- what is decided ---------------------------------------------------------------------------------
+# --- actions -----------------------------------------------------------------------------------------
 
 
 def _reason(visit: Visit) -> str:
@@ -213,15 +211,15 @@ def _reason(visit: Visit) -> str:
 
 
 def decide(visit: Visit) -> Response:
-    """Approve exactly what was looked at, and release it; or reject it."""
+    """Approve and start exactly the displayed plan, or reject it."""
     view, plans = _found(visit), visit.app.plans
     if visit.form.get("decision") == "reject":
         plans.reject(view.id, reason=_reason(visit), actor=visit.actor)
         return visit.go(f"/redrives/{view.id}")
     permit(visit.actor, Role.APPROVER, "approve redrives")
-    if not is_same_person(visit.actor, view.author):  # whose own it is, is told so first
+    if not is_same_person(visit.actor, view.author):  # the author gets the self-approval error instead
         wanted = typed(visit, view)
-        if visit.form.get("name", "").strip().replace(",", "") != wanted.replace(",", ""):  # as in 1,200
+        if visit.form.get("name", "").strip().replace(",", "") != wanted.replace(",", ""):  # allow 1,200
             raise InvalidInput(f"to approve it, type {wanted}", param="name")
     plans.approve(view.id, reason=_reason(visit), actor=visit.actor, digest=visit.seen.get("digest"))
     visit.app.releases.start(view.id, actor=visit.actor, attended=True)
@@ -229,13 +227,13 @@ def decide(visit: Visit) -> Response:
 
 
 def start(visit: Visit) -> Response:
-    """Release a plan that is ready."""
+    """Start a plan that is approved or needs no approval."""
     view = visit.app.releases.start(_found(visit).id, actor=visit.actor, attended=True)
     return visit.go(f"/redrives/{view.id}")
 
 
 def halt(visit: Visit) -> Response:
-    """Release nothing more. Pressed twice, or too late, it has been done."""
+    """Halt the replay. Also succeeds if it is already halted or finished."""
     view = _found(visit)
     try:
         visit.app.releases.halt(view.id, reason=_reason(visit) or "halted from the console", actor=visit.actor)
@@ -251,7 +249,7 @@ def _rate(visit: Visit) -> Rate | None:
 
 
 def resume(visit: Visit) -> Response:
-    """Go on, at another rate if one is given."""
+    """Resume the replay, optionally at a different rate."""
     view = visit.app.releases.resume(
         _found(visit).id, reason=_reason(visit), actor=visit.actor, rate=_rate(visit), attended=True
     )
@@ -259,7 +257,7 @@ def resume(visit: Visit) -> Response:
 
 
 def set_rate(visit: Visit) -> Response:
-    """Go slower, or as fast as was planned."""
+    """Change the replay's rate, up to the planned rate."""
     rate = _rate(visit)
     if rate is None:
         raise InvalidInput("a rate is needed", param="rate")
@@ -268,6 +266,6 @@ def set_rate(visit: Visit) -> Response:
 
 
 def end(visit: Visit) -> Response:
-    """End it here: the rest stays dead."""
+    """End the replay permanently. Unsent deliveries remain dead letters."""
     view = visit.app.releases.end(_found(visit).id, reason=_reason(visit), actor=visit.actor)
     return visit.go(f"/redrives/{view.id}")

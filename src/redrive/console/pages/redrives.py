@@ -1,4 +1,4 @@
-"""All redrives; and what speaks for one, or against it."""
+"""The replay list, and the pre-flight checks for a plan."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from redrive.recovery.preview import Group, Survey
 
 _PAGE: Final = 50
 _ASKED: Final = 20
-"""Destinations of which it is looked up whether they have reported repeats."""
+"""Maximum number of destinations checked for reported duplicates."""
 
 
 class Check(NamedTuple):
-    """One thing that speaks for a redrive, or against it."""
+    """The result of one pre-flight check."""
 
     icon: str
     tone: str
@@ -29,7 +29,7 @@ class Check(NamedTuple):
 
 
 def listed(visit: Visit) -> Response:
-    """All of them, newest first."""
+    """List replays, newest first."""
     after, before = visit.given("after"), None
     if after is not None:
         before = visit.app.plans.show(after, actor=visit.actor).number
@@ -52,13 +52,13 @@ def listed(visit: Visit) -> Response:
 
 
 def sign(view: RedriveView, now: int) -> Sign:
-    """Where a redrive stands, in a word."""
+    """Return a replay's status badge."""
     standing = view.standing(now)
     return AWAITS if view.awaits_approval and standing is State.PLANNED else REDRIVES[standing]
 
 
 def twice(visit: Visit, groups: Iterable[Group], seen_at: int) -> Check:
-    """Whether any of what goes again may be done a second time. ``seen_at`` is when the groups were looked at."""
+    """Check whether the replay could cause duplicate effects. ``seen_at`` is the time of the preview."""
     doubted = [group for group in groups if group.in_doubt]
     in_doubt, many = {group.destination for group in doubted}, sum(group.in_doubt for group in doubted)
     if not many:
@@ -75,7 +75,7 @@ def twice(visit: Visit, groups: Iterable[Group], seen_at: int) -> Check:
 
 
 def checks(visit: Visit, found: Survey, second: bool) -> Iterator[Check]:
-    """What speaks for it, and what is still needed."""
+    """Yield the checks for evidence of a fix, role limits and approval."""
     for one in found.evidence:
         icon, tone = ("yes", "ok") if one.ok else ("warn", "warn")
         name = {
@@ -98,7 +98,7 @@ def checks(visit: Visit, found: Survey, second: bool) -> Iterator[Check]:
 
 
 def bounds(visit: Visit, tenants: Sequence[str], selected: int) -> Iterator[Check]:
-    """Whose work it is, and whether whoever looks may bring so much back."""
+    """Yield the checks for the number of tenants and the user's replay size limit."""
     whose = f"All of {tenants[0]}" if len(tenants) == 1 else f"{len(tenants)} tenants"
     yield (
         Check("yes", "ok", "One tenant", whose)
@@ -115,6 +115,6 @@ def bounds(visit: Visit, tenants: Sequence[str], selected: int) -> Iterator[Chec
 
 
 def halt_all(visit: Visit) -> Response:
-    """Release nothing more of any redrive that one may touch."""
+    """Halt every replay that the user is allowed to control."""
     visit.app.releases.halt_all(reason="halted from the console", actor=visit.actor)
     return visit.go("/redrives")

@@ -1,4 +1,4 @@
-"""A destination's settings: where it is, what it gets, how it is retried, and what it is signed with."""
+"""The destination settings page: URL, event types, retry policy, limits and signing secret."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _AS_IT_IS: Final = "nothing was saved: this is how it is now, with what you have
 
 
 def _destination(visit: Visit) -> Destination:
-    """The one that is asked for. Raises :class:`NotFound`, also for another tenant's."""
+    """Return the requested destination. Raises :class:`NotFound` if it is unknown or another tenant's."""
     one = str(visit.request.path_params["id"])
     if one not in visit.destinations:
         raise NotFound(f"there is no destination {one}", param="id")
@@ -35,10 +35,10 @@ def _destination(visit: Visit) -> Destination:
 
 
 def show(visit: Visit) -> Response:
-    """The settings, in a form."""
+    """Render the settings forms."""
     found = _destination(visit)
     gate = gate_at(visit, Gate(GateKind.DESTINATION, found.destination_id))
-    if isinstance(visit.error, Conflict):  # what was left as it was is by now as somebody else has made it
+    if isinstance(visit.error, Conflict):  # show the other user's values in fields that this user did not edit
         visit.form = {name: text for name, text in visit.form.items() if text != visit.seen.get(name)}
     return visit.page(
         "settings.html",
@@ -58,20 +58,18 @@ def show(visit: Visit) -> Response:
 
 
 def _permitted(gate: GateView | None) -> Limit:
-    """What somebody has set there."""
+    """Return the explicitly configured limits."""
     return Limit() if gate is None else gate.limit
 
 
 def _limits(gate: GateView | None) -> dict[str, str]:
-    """What it permits now, as the form has it."""
+    """Return the effective limits as form values."""
     rate, places = (gate.rate, gate.concurrency) if gate is not None else (None, None)
     return {"rate": rate or "", "concurrency": "" if places is None else str(places)}
 
 
 def limit(visit: Visit) -> Response:
-    """Permit other rates, or fewer attempts at once, from now on and in the whole fleet; unless somebody else has
-    changed any of it meanwhile.
-    """
+    """Set the rate and concurrency limits for all workers. Raises :class:`Conflict` after a concurrent edit."""
     found, reason = _destination(visit), visit.form.get("reason", "")
     check_reason(reason)
     gate = Gate(GateKind.DESTINATION, found.destination_id)
@@ -93,7 +91,7 @@ def limit(visit: Visit) -> Response:
 
 
 def _shown(settings: DestinationSettings) -> dict[str, str]:
-    """What the form has filled in. Not the address: its path may hold a token."""
+    """Return the form's initial values. The URL is omitted because its path may contain a token."""
     policy = settings.policy
     return {
         "event_types": " ".join(settings.event_types),
@@ -105,12 +103,12 @@ def _shown(settings: DestinationSettings) -> dict[str, str]:
 
 
 def _time(us: int) -> str:
-    """As it can be typed: ``1h30m``."""
+    """Format a duration in input syntax, such as ``1h30m``."""
     return span(us).replace("min", "m").replace(" ", "")
 
 
 def change(visit: Visit) -> Response:
-    """Change what is filled in otherwise than it is, unless somebody else has changed anything meanwhile."""
+    """Save the edited fields. Raises :class:`Conflict` after a concurrent edit."""
     found = _destination(visit)
     if visit.seen.get("edition") != found.settings.digest():
         raise Conflict("somebody has changed it meanwhile", hint=_AS_IT_IS)
@@ -162,7 +160,7 @@ def _policy(base: Policy, changes: dict[str, Any]) -> Policy:
 
 
 def rotate(visit: Visit) -> Response:
-    """Sign with another secret from now on, and with the old ones too until the receiver has changed over."""
+    """Rotate the signing secret. The old secrets also sign requests during the overlap period."""
     found, ref, reason = _destination(visit), visit.form.get("secret", "").strip(), visit.form.get("reason", "")
     permit_settings(visit.actor, found.settings, replace(found.settings, secrets=(SigningSecret(ref),)))
     check_reason(reason)

@@ -1,4 +1,4 @@
-"""Is somebody there to do the work?"""
+"""The workers page."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ RUNNING, SILENT, GONE = Sign("run", "run", "running"), Sign("warn", "warn", "sil
 
 
 def listed(visit: Visit) -> Response:
-    """The workers that have not said that they stopped."""
+    """List the workers that have not shut down cleanly."""
     permit(visit.actor, Role.VIEWER, "look at workers, which do the work", None)
     found, now = visit.app.operations.workers(), visit.now
     figures = Insight(visit.app.ledger).figures()
@@ -55,5 +55,5 @@ def listed(visit: Visit) -> Response:
 
 
 def sign(one: ListedWorker) -> Sign:
-    """How a worker is, in a word."""
+    """Return a worker's status badge."""
     return GONE if one.stale else SILENT if one.silent else RUNNING
