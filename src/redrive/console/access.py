@@ -96,9 +96,11 @@ class Access:
         if from_own_page(request.headers, self.origin):
             return
         sent = request.headers.get("origin", "")
-        why = "another site sent this" + (f" ({sent[:200]})" if sent and sent.isprintable() else "")
+        why = "request from another site" + (f" ({sent[:200]})" if sent and sent.isprintable() else "")
         await self.put_on_record(await self.actor(request), doing, why)
-        raise Forbidden("another site sent this", param="origin", hint="do it from the console's own page")
+        raise Forbidden(
+            "requests from another site are not allowed", param="origin", hint="submit the form in the console"
+        )
 
     async def put_on_record(self, actor: Actor | None, doing: str, why: str) -> None:
         """Audit a denial that anyone can trigger, at most once a minute. ``actor`` is None if unauthenticated."""
@@ -123,7 +125,7 @@ class Access:
                 self._wrong.clear()
             if self._wrong[address] >= _WRONG_A_MINUTE:
                 raise TooMuchWaiting(
-                    "too many wrong tokens came from here: wait a minute", retry_after_s=60.0
+                    "too many failed sign-in attempts from this address: wait a minute", retry_after_s=60.0
                 ) from None
             self._wrong[address] += 1
             raise
@@ -148,13 +150,13 @@ class Access:
 async def read_form(request: Request) -> Mapping[str, str]:
     """Parse a URL-encoded form. Raises :class:`InvalidInput` if malformed, :class:`PayloadTooLarge` if too large."""
     if request.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/x-www-form-urlencoded":
-        raise InvalidInput("that is not a form of the console", param="form")
+        raise InvalidInput("the form must be sent as application/x-www-form-urlencoded", param="form")
     body = b""
     async for chunk in request.stream():
         body += chunk
         if len(body) > MOST_POSTED:
-            raise PayloadTooLarge("that is more than a form of the console holds", param="form")
+            raise PayloadTooLarge(f"the form exceeds the limit of {MOST_POSTED:,} bytes", param="form")
     try:
         return dict(parse_qsl(body.decode("ascii"), keep_blank_values=True, errors="strict", max_num_fields=_FIELDS))
     except ValueError:
-        raise InvalidInput("that is not a form of the console", param="form") from None
+        raise InvalidInput(f"the form is malformed or has more than {_FIELDS} fields", param="form") from None

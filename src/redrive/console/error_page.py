@@ -14,7 +14,7 @@ from redrive.domain.actor import Role
 from redrive.errors import LedgerError, RedriveError
 
 _log = logging.getLogger("redrive.console")
-_TITLE = "It did not work"
+_TITLE = "Error"
 
 
 def refused(asked: Asked, failure: RedriveError) -> Response:

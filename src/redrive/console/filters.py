@@ -19,7 +19,7 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import iso
 
 WINDOWS: Final[Mapping[str, str]] = {"1h": "last hour", "3h": "last 3 h", "24h": "last 24 h", "7d": "last 7 days"}
-DOUBTS: Final[Mapping[str, str]] = {"1": "in doubt", "0": "without doubt"}
+DOUBTS: Final[Mapping[str, str]] = {"1": "unknown", "0": "known"}
 CATEGORIES: Final = tuple(category.value for category in Category)
 _FIELDS: Final = {
     "tenant": "tenant",
@@ -49,7 +49,11 @@ def past(asked: Asked, name: str, now: int) -> int | None:
     try:
         return utc_us(datetime.fromisoformat(text), name)
     except ValueError:
-        raise InvalidInput(f"{name} is not a time", param=name, hint="as 3h, or 2026-08-21T03:00Z") from None
+        raise InvalidInput(
+            f"{name} is not a valid time",
+            param=name,
+            hint="use a duration such as 3h, or a timestamp such as 2026-08-21T03:00Z",
+        ) from None
 
 
 def between(asked: Asked) -> dict[str, str] | None:

@@ -38,62 +38,62 @@ DISPOSITIONS: Final[Mapping[str, Sign]] = {
     "cancelled": Sign("off", "off", "cancelled"),
 }
 DOES: Final[Mapping[Does, Sign]] = {
-    Does.WORKS: Sign("ok", "off", "works"),
-    Does.BLOCKED: Sign("wait", "warn", "asked to wait"),
+    Does.WORKS: Sign("ok", "off", "healthy"),
+    Does.BLOCKED: Sign("wait", "warn", "rate limited"),
     Does.PAUSED: Sign("pause", "warn", "paused"),
     Does.DISABLED: Sign("off", "warn", "disabled"),
-    Does.BREAKER: Sign("breaker", "warn", "left alone"),
-    Does.FAILS: Sign("dead", "bad", "fails"),
+    Does.BREAKER: Sign("breaker", "warn", "circuit open"),
+    Does.FAILS: Sign("dead", "bad", "failing"),
 }
-REFUSES: Final = Sign("dead", "bad", "refuses all")
+REFUSES: Final = Sign("dead", "bad", "rejecting all")
 REFUSALS: Final = frozenset({Category.CREDENTIAL_REFUSED, Category.HTTP_4XX, Category.HTTP_3XX, Category.REJECTED})
 REDRIVES: Final[Mapping[State, Sign]] = {
     State.PLANNED: Sign("plan", "", "planned"),
     State.REJECTED: Sign("off", "off", "rejected"),
-    State.RELEASING: Sign("go", "run", "going out"),
+    State.RELEASING: Sign("go", "run", "running"),
     State.HALTED: Sign("halt", "bad", "halted"),
     State.DONE: Sign("ok", "off", "done"),
     State.ENDED: Sign("off", "off", "ended"),
     State.EXPIRED: Sign("off", "off", "expired"),
 }
-AWAITS: Final = Sign("todo", "warn", "awaits approval")
+AWAITS: Final = Sign("todo", "warn", "awaiting approval")
 _SAID: Final[Mapping[str, str]] = {
-    Category.DNS: "has no address",
-    Category.CONNECT: "cannot be reached",
-    Category.TLS: "shows a certificate that cannot be accepted",
-    Category.PROXY: "is behind a proxy that fails",
-    Category.TIMEOUT_UNSENT: "took no request in time",
-    Category.TIMEOUT_SENT: "did not answer in time",
-    Category.CONNECTION_LOST: "broke the connection off",
-    Category.BAD_RESPONSE: "gave an answer that is not HTTP",
+    Category.DNS: "failed DNS resolution",
+    Category.CONNECT: "was unreachable",
+    Category.TLS: "failed the TLS handshake",
+    Category.PROXY: "was unreachable through the proxy",
+    Category.TIMEOUT_UNSENT: "timed out before the request was sent",
+    Category.TIMEOUT_SENT: "did not respond in time",
+    Category.CONNECTION_LOST: "dropped the connection",
+    Category.BAD_RESPONSE: "returned an invalid HTTP response",
     Category.HANDLER_ERROR: "raised an error",
-    Category.HANDLER_TIMEOUT: "took too long",
-    Category.RETRY_REQUESTED: "asked for it",
-    Category.WORKER_LOST: "took its worker with it",
-    Category.REJECTED: "refused it for good",
-    Category.CONFIRM_FAILED: "could not say whether it took effect",
+    Category.HANDLER_TIMEOUT: "timed out",
+    Category.RETRY_REQUESTED: "requested a retry",
+    Category.WORKER_LOST: "lost its worker",
+    Category.REJECTED: "rejected the delivery permanently",
+    Category.CONFIRM_FAILED: "could not confirm the outcome",
 }
 LEFT_OUT: Final[Mapping[str, tuple[str, str]]] = {
-    LeftOut.APPLIED: ("They took effect: it was reported late", "They need nothing more"),
-    LeftOut.IN_DOUBT: ("They may have taken effect, and are held for a person", "Ask the receiver, then tick the box"),
-    LeftOut.ELSEWHERE: ("They are in another plan", "Release it, or reject it"),
-    LeftOut.DESTINATION_DISABLED: ("Their destination is disabled", "Enable it"),
-    LeftOut.PAUSED: ("Where they go is paused", "Resume it, once it works"),
-    LeftOut.GENERATIONS_SPENT: ("They were brought back 3 times, and failed each time", "An admin may allow a fourth"),
-    LeftOut.NO_WORKER: ("No running worker knows their handler, or their payload's version", "Start one that does"),
-    LeftOut.UNDER_WAY: ("They are not dead: they wait, or are being attempted", "They need nothing more"),
-    LeftOut.DELIVERED: ("They were delivered", "They need nothing more"),
-    LeftOut.CLOSED: ("They were cancelled or closed", "That is final: it takes new work"),
+    LeftOut.APPLIED: ("Already took effect (success was reported late)", "No action needed"),
+    LeftOut.IN_DOUBT: ("May have taken effect, so held for review", "Check with the receiver, then include them"),
+    LeftOut.ELSEWHERE: ("Already in another replay", "Start or reject that replay"),
+    LeftOut.DESTINATION_DISABLED: ("Destination is disabled", "Enable the destination"),
+    LeftOut.PAUSED: ("Blocked by a pause", "Resume once the problem is fixed"),
+    LeftOut.GENERATIONS_SPENT: ("Already replayed 3 times without success", "Ask an admin to allow another replay"),
+    LeftOut.NO_WORKER: ("No running worker supports the handler or payload version", "Start a worker that does"),
+    LeftOut.UNDER_WAY: ("Still waiting or running", "No action needed"),
+    LeftOut.DELIVERED: ("Already delivered", "No action needed"),
+    LeftOut.CLOSED: ("Cancelled or discarded", "Publish or enqueue them again if still needed"),
 }
 SKIPPED: Final[Mapping[str, str]] = {
-    "took_effect": "it took effect meanwhile",
-    "brought_back": "something else brought it back meanwhile",
-    "elsewhere": "another redrive has it, which is halted or was first",
-    "closed": "it was closed meanwhile",
-    "cancelled": "it was cancelled meanwhile",
-    "held": "an operator held it when the release was halted or ended",
-    "expired": "its age ran out before an attempt: it is dead as it was",
-    "purged": "retention has taken it, and how it ended went with it",
+    "took_effect": "already took effect",
+    "brought_back": "already sent by another replay",
+    "elsewhere": "belongs to an earlier or halted replay",
+    "closed": "discarded after the plan was created",
+    "cancelled": "cancelled after the plan was created",
+    "held": "held by an operator when the replay was halted or ended",
+    "expired": "reached max_age before its first attempt; still a dead letter",
+    "purged": "deleted by ledger retention, along with its outcome",
 }
 
 
@@ -135,7 +135,7 @@ def ago(us: int, now: int) -> str:
 
 def tries_again(us: int, now: int) -> str:
     """Describe when a blocked destination gets its next trial delivery."""
-    return f"One delivery tries it again {ago(us, now)}" if us > now else "The next delivery tries it again"
+    return f"A trial delivery will be sent {ago(us, now)}" if us > now else "The next delivery will be sent as a trial"
 
 
 def machine(us: int) -> str:
@@ -152,7 +152,7 @@ def plural(count: int, noun: str) -> str:
     """Format a count with its noun: ``1 delivery``, ``2 deliveries``, ``2 replays``."""
     if count == 1:
         return f"1 {noun}"
-    return f"{count:,} {noun[:-1]}ies" if noun.endswith("y") else f"{count:,} {noun}s"
+    return f"{count:,} {noun[:-1]}ies" if re.search("[^aeiou]y$", noun) else f"{count:,} {noun}s"
 
 
 def lasting(us: int) -> str:
@@ -163,8 +163,8 @@ def lasting(us: int) -> str:
 def said(category: str | None, status: int | None = None) -> str:
     """Describe a failure as a predicate: ``returned 503``, ``did not respond in time``."""
     if status is not None:
-        return f"answered {status}"
-    return _SAID.get(category or "", f"ended as {category}")
+        return f"returned {status}"
+    return _SAID.get(category or "", f"failed with {category}")
 
 
 def quoted(text: object) -> str:

@@ -44,13 +44,14 @@ class Scraping:
         actor = await self._access.actor(request)
         if actor is None:
             raise Unauthenticated(
-                "metrics take a token: Authorization: Bearer TOKEN", hint="redrive token create --role viewer makes one"
+                "metrics require the header Authorization: Bearer TOKEN",
+                hint="create a token with: redrive token create --role viewer",
             )
         return actor
 
     def _told(self, actor: Actor) -> Response:
         try:
-            permit(actor, Role.VIEWER, "read metrics, which are about everybody", None)
+            permit(actor, Role.VIEWER, "read metrics", None)
         except Forbidden as exc:
             self._refusals.tell(actor, "read metrics", exc.message)
             raise

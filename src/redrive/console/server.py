@@ -69,8 +69,8 @@ def _bound(host: str, port: int, *, only: bool) -> socket.socket:
     except OSError as exc:
         made.close()
         raise ConfigError(
-            f"the console cannot be served at {host}:{port}: {exc.strerror}",
+            f"the console cannot listen on {host}:{port}: {exc.strerror}",
             param="console",
-            hint="choose another address, or off: --console 127.0.0.1:8788",
+            hint="choose another address, such as --console 127.0.0.1:8788, or use --console off",
         ) from None
     return made

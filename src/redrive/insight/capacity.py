@@ -23,30 +23,30 @@ def rate_text(per_second: float) -> str:
 def ceiling(load: Load) -> str:
     """Describe maximum throughput and its bottleneck: ``capacity is 5/s (rate limit of tenant acme)``."""
     if load.bound == Bound.NO_WORKER:
-        return "nothing can start (no running worker executes it)"
+        return "capacity is zero (no running worker has the handler)"
     if load.per_second is None:
-        return "how much can start is not known yet (nothing was attempted lately)"
-    most = f"{rate_text(load.per_second)} can start"
-    each = "" if load.attempt_us is None else f", {span(load.attempt_us)} each"
+        return "capacity is not known yet (no recent attempts)"
+    most = f"capacity is {rate_text(load.per_second)}"
+    each = "" if load.attempt_us is None else f", {span(load.attempt_us)} per attempt"
     if load.bound == Bound.RATE:
-        return f"{most} ({'its rate' if load.rate_of == load.whose else f'the rate of {load.rate_of}'})"
+        return f"{most} ({'rate limit' if load.rate_of == load.whose else f'rate limit of {load.rate_of}'})"
     if load.bound == Bound.CONCURRENCY:
         whose = "" if load.concurrency_of == load.whose else f" for {load.concurrency_of}"
-        return f"{most} ({load.concurrency} at once{whose}{each})"
+        return f"{most} (max concurrency {load.concurrency}{whose}{each})"
     return f"{most} ({load.slots:,} slots{each})"
 
 
 def drains(load: Load) -> str:
     """Describe how long the backlog will take to drain."""
     if not load.waiting.count:
-        return "nothing waits"
+        return "no backlog"
     if load.per_second is None:
-        return "nor is when what waits drains"
+        return "the time to drain the backlog is not known"
     if load.drain_us is None:
-        return "what waits never drains at this load"
+        return "the backlog never drains at this load"
     # If the count is a lower bound, so is the time. Times of 10 s or more are rounded down to whole seconds.
     us = load.drain_us if load.drain_us < 10_000_000 else load.drain_us - load.drain_us % 1_000_000
-    return f"what waits drains in {'at least' if load.waiting.more else 'about'} {span(us)}"
+    return f"the backlog drains in {'at least' if load.waiting.more else 'about'} {span(us)}"
 
 
 def _enough(per_second: float) -> str:
@@ -67,9 +67,9 @@ def remedies(load: Load) -> tuple[str, str, str]:
     elif load.bound == Bound.CONCURRENCY:
         more = f"redrive limit set {load.permit_at} --concurrency {max(places, (load.concurrency or 0) + 1)}"
     return (
-        f"admit less (redrive limit set {load.admit_at} --max-waiting {max(1, load.waiting.count)})",
-        f"permit more ({more})",
-        "wait longer (a larger max_age)",
+        f"limit the queue depth (redrive limit set {load.admit_at} --max-waiting {max(1, load.waiting.count)})",
+        f"add capacity ({more})",
+        "allow longer waits (increase max_age)",
     )
 
 
@@ -82,4 +82,4 @@ def overload(load: Load) -> str:
     """Describe a sustained overload: arrival rate, capacity and backlog."""
     each = "" if load.attempts_each == 1 else f" ({rate_text(load.arrivals_per_second)} x {load.attempts_each:.3g})"
     offered = f"{rate_text(load.offered_per_second)} arrive for {load.whose}{each}"
-    return f"overloaded: {offered}, {ceiling(load)}; {load.waiting} wait and never drain"
+    return f"overloaded: {offered}, {ceiling(load)}; the backlog of {load.waiting} will not drain"

@@ -31,10 +31,10 @@ class Scrapes:
     def answer(self) -> tuple[int, str]:
         """Run one scrape and return its HTTP status and body."""
         if not self._places.acquire(blocking=False):
-            return 503, "too many requests wait for the ledger's answer\n"
+            return 503, "too many metrics requests are queued; scrape less often\n"
         try:
             if not self._turn.acquire(timeout=_PATIENCE_S):
-                return 503, "the ledger has not answered an earlier request yet\n"
+                return 503, "timed out waiting for an earlier metrics request; the ledger is responding slowly\n"
             try:
                 return 200, self._render()
             except RedriveError as exc:

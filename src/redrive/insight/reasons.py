@@ -32,8 +32,8 @@ _TURNS: Final = 200
 _SOON: Final = 1
 """Offset in microseconds that ranks a cause that can end at any moment after those with a known end time."""
 _EFFECTS: Final = {
-    Verdict.IN_DOUBT.value: "; an effect may exist all the same",
-    Verdict.APPLIED.value: "; it took effect all the same",
+    Verdict.IN_DOUBT.value: "; it may still have taken effect",
+    Verdict.APPLIED.value: "; it took effect, but success was reported late",
 }
 
 
@@ -103,27 +103,26 @@ def _closing(tx: Tx, now: int, view: GateView, names: Names) -> list[_Ranked]:
     if view.paused:
         found.append(_paused(tx, now, view, whose))
     if view.blocked_until_at is not None:
-        asked = "everybody was asked" if gate.kind is not GateKind.DESTINATION else f"{whose} asked everybody"
-        scope = "" if gate.kind is GateKind.DESTINATION else f" for {whose}"
+        limiter = whose if gate.kind is GateKind.DESTINATION else f"a receiver for {whose}"
         why = f" ({view.blocked_why})" if view.blocked_why else ""
-        text = f"{asked} to wait{scope} until {at(view.blocked_until_at, now)}{why}"
+        text = f"{limiter} is rate limiting us until {at(view.blocked_until_at, now)}{why}"
         reason = Reason("blocked", text, view.blocked_at, view.blocked_until_at)
         found.append(_Ranked(view.blocked_until_at, 3, reason))
     if view.breaker != Breaker.CLOSED.label:
         found.append(_breaker(tx, now, view, whose))
     if view.next_token_at is not None and view.next_token_at > now:
-        limit = f"{whose}'s limit of {view.rate}"
+        limit = f"{whose}'s rate limit of {view.rate}"
         if gate.kind is GateKind.ALL:
-            limit = f"the limit of {view.rate} on everything"
+            limit = f"the global rate limit of {view.rate}"
         elif view.origin == gates.ANSWERS:
-            limit = f"{whose}'s pace of {view.rate}, learnt from its answers 429"
+            limit = f"{whose}'s adaptive rate limit of {view.rate} (learned from 429 responses)"
         text = f"waiting for {limit}, next token {relative(view.next_token_at, now)}"
         found.append(_Ranked(view.next_token_at, 6, Reason("rate", text, None, view.next_token_at)))
     if view.full:
         (oldest,) = tx.rows(sql("why_places"), (int(gate.kind), gate.name, now))[0]
         since = "" if oldest is None else f", the oldest since {at(oldest, now)}"
         text = (
-            f"waiting for a place: {view.in_use} of {view.concurrency} attempts at once for {whose} are in use{since}"
+            f"waiting for the concurrency limit of {whose}: {view.in_use} of {view.concurrency} attempts running{since}"
         )
         found.append(_Ranked(now + _SOON, 7, Reason("concurrency", text, oldest)))
     return found
@@ -131,12 +130,12 @@ def _closing(tx: Tx, now: int, view: GateView, names: Names) -> list[_Ranked]:
 
 def _paused(tx: Tx, now: int, view: GateView, whose: str) -> _Ranked:
     until = view.paused_until_at
-    ends = "it stays so until somebody resumes it" if until is None else f"resumes {at(until, now)}"
+    ends = "must be resumed manually" if until is None else f"resumes {at(until, now)}"
     rows = tx.rows(sql("why_pause"), (int(view.gate.kind), view.gate.name))
     if not rows:
         return _Ranked(until or FOREVER, 1, Reason("paused", f"{whose} paused; {ends}", None, until))
     since, _, actor, why, stops_age = rows[0]
-    age = "; ages stand still meanwhile" if stops_age else ""
+    age = "; deliveries do not expire while paused" if stops_age else ""
     text = f"{whose} paused by {actor} since {at(since, now)} ({why}); {ends}{age}"
     return _Ranked(until or FOREVER, 1, Reason("paused", text, since, until), bool(stops_age))
 
@@ -147,11 +146,11 @@ def _breaker(tx: Tx, now: int, view: GateView, whose: str) -> _Ranked:
     why = f" ({because[0]})" if because else ""
     begun = "" if since is None else f" since {at(since, now)}"
     if view.breaker == Breaker.OPEN.label:
-        then = f"one delivery tries it {at(until, now) if until > now else 'now'}"
-        text = f"breaker of {whose} open{begun}{why}; {then}"
+        then = f"next trial delivery {at(until, now) if until > now else 'now'}"
+        text = f"circuit breaker of {whose} open{begun}{why}; {then}"
         return _Ranked(max(until, now + _SOON), 4, Reason("breaker_open", text, since, until))
-    then = f"by {at(until, now)} at the latest" if until > now else "with another delivery, since that one was lost"
-    text = f"breaker of {whose} half-open{begun}{why}: one delivery tries it, and how it ends decides, {then}"
+    then = f"is running, with a result due by {at(until, now)}" if until > now else "was lost, so another will be sent"
+    text = f"circuit breaker of {whose} half-open{begun}{why}: a trial delivery {then}"
     return _Ranked(max(until, now + _SOON), 5, Reason("breaker_half_open", text, since, until))
 
 
@@ -161,10 +160,10 @@ def _breaker(tx: Tx, now: int, view: GateView, whose: str) -> _Ranked:
 def _waiting(tx: Tx, now: int, seq: int, view: DeliveryView, names: Names) -> list[Reason]:
     found: list[_Ranked] = []
     if view.deadline_at <= now:
-        text = f"its age budget ran out {at(view.deadline_at, now)}: a running worker's reaper ends it as age_exhausted"
+        text = f"reached max_age {at(view.deadline_at, now)}: a running worker will dead-letter it as age_exhausted"
         found.append(_Ranked(FOREVER, -1, Reason("expired", text, view.deadline_at)))
     if view.hold == "operator":
-        found.append(_Ranked(FOREVER, 0, _held(tx, now, seq, BY_OPERATOR, "it is released")))
+        found.append(_Ranked(FOREVER, 0, _held(tx, now, seq, BY_OPERATOR, "the hold is released")))
     disabled = _disabled(tx, now, view)
     if disabled is not None:
         found.append(_Ranked(FOREVER, 0, disabled))
@@ -181,7 +180,7 @@ def _waiting(tx: Tx, now: int, seq: int, view: DeliveryView, names: Names) -> li
     found.sort(key=lambda ranked: (-ranked.until, ranked.rank))
     reasons = [ranked.reason for ranked in found]
     if now < view.deadline_at <= found[0].until and not any(ranked.age_stops for ranked in found):
-        text = f"its age budget runs out {at(view.deadline_at, now)}: it is dead-lettered then as age_exhausted"
+        text = f"the delivery reaches max_age {at(view.deadline_at, now)} and is then dead-lettered as age_exhausted"
         reasons.append(Reason("age", text, None, view.deadline_at))
     return reasons
 
@@ -190,11 +189,11 @@ def _held(tx: Tx, now: int, seq: int, category: str, ends: str) -> Reason:
     marks = [row for row in tx.rows(sql("transitions"), (seq,)) if row[2] == "held"]
     marks = [row for row in marks if row[5] == category] or marks
     if not marks:
-        return Reason("held", f"held by an operator; it goes out once {ends}")
+        return Reason("held", f"held by an operator; it will be sent once {ends}")
     since, actor, why = marks[-1][1], marks[-1][6], marks[-1][7]
     who = f" by {actor}" if actor else ""
     because = f" ({why})" if why else ""
-    return Reason("held", f"held{who} since {at(since, now)}{because}; it goes out once {ends}", since)
+    return Reason("held", f"held{who} since {at(since, now)}{because}; it will be sent once {ends}", since)
 
 
 def _disabled(tx: Tx, now: int, view: DeliveryView) -> Reason | None:
@@ -202,11 +201,11 @@ def _disabled(tx: Tx, now: int, view: DeliveryView) -> Reason | None:
     if not rows or rows[0][2]:
         if view.hold != "destination_disabled":
             return None
-        return Reason("disabled", "held for its destination, which was disabled; a running worker releases it")
+        return Reason("disabled", "held because its destination was disabled; a running worker will release it")
     _, name, _, since, why, probe_at, _ = rows[0]
     begun = "" if since is None else f" since {at(since, now)}"
     because = f" ({why})" if why else ""
-    tried = "" if probe_at is None else f"; one delivery tries it {at(probe_at, now)}"
+    tried = "" if probe_at is None else f"; next trial delivery {at(probe_at, now)}"
     text = f"destination {name} is disabled{begun}{because}{tried}; enable it with redrive destination enable {name}"
     return Reason("disabled", text, since, probe_at, str(Gate(GateKind.DESTINATION, view.destination)))
 
@@ -228,11 +227,12 @@ def _next_attempt(tx: Tx, now: int, seq: int, view: DeliveryView) -> Reason:
     if view.deferrals:
         times = "once" if view.deferrals == 1 else f"{view.deferrals} times"
         text = (
-            f"next attempt {at(view.available_at, now)} ({which}, put off {times} at no charge, {view.last_category})"
+            f"next attempt {at(view.available_at, now)} ({which}, deferred {times} without using an attempt, "
+            f"{view.last_category})"
         )
         return Reason("put_off", text, None, view.available_at)
     if not ended:
-        text = f"not due before {at(view.available_at, now)}, the time that it was given ({which})"
+        text = f"scheduled for {at(view.available_at, now)} ({which})"
         return Reason("not_due", text, None, view.available_at)
     last = ended[-1]
     spec = tx.rows(sql("policy_find"), (int(view.policy_version),))
@@ -250,7 +250,7 @@ def _in_line(tx: Tx, now: int, seq: int, view: DeliveryView, names: Names) -> Re
     route, flow, share, stage = tx.rows(sql("why_state"), (seq,))[0]
     since = f"due since {at(view.available_at, now)}"
     if stage == Stage.SOLO:
-        text = f"{since}; its worker was lost before, so it is attempted alone, in a process of its own, one at a time"
+        text = f"{since}; a worker was lost while running it, so it is queued to run in an isolated process"
         return Reason("solo", text, view.available_at)
     lane = Lane[view.lane.upper()]
     place = (route, int(lane), share, flow, view.priority, view.available_at, seq, now, _AHEAD + 1)
@@ -259,13 +259,13 @@ def _in_line(tx: Tx, now: int, seq: int, view: DeliveryView, names: Names) -> Re
     to = f" for {names.destination(view.destination)}" if view.destination else ""
     if ahead:
         many = f"{min(ahead, _AHEAD):,}{'+' if ahead > _AHEAD else ''} other{'' if ahead == 1 else 's'}"
-        text = f"{since} and in line behind {many} of tenant {view.tenant}{to}"
+        text = f"{since} and queued behind {many} of tenant {view.tenant}{to}"
     else:
-        text = f"{since} and the first in line of tenant {view.tenant}{to}"
+        text = f"{since} and first in the queue of tenant {view.tenant}{to}"
     others = len(turns) - 1
     if others > 0:
         many = f"{others:,}{'+' if len(turns) >= _TURNS else ''} other tenant{'' if others == 1 else 's'}"
-        text += f", which takes turns with {many}"
+        text += f", sharing workers with {many}"
     running, *_ = tx.rows(sql("leases"), (now,))[0]
     slots = sum(row[1] for row in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS)))
     if slots and running >= slots:
@@ -281,11 +281,11 @@ def _leased(view: DeliveryView, now: int) -> Reason:
     by, which = view.worker or "a worker", f"attempt {view.attempt} of {view.max_attempts}"
     if ends <= now:
         text = (
-            f"its worker {by} was lost: the lease of {which} ran out {at(ends, now)}; a running worker's reaper ends it"
+            f"its worker {by} was lost: the lease of {which} expired {at(ends, now)}; a running worker will recover it"
         )
         return Reason("lost", text, since, ends)
-    asked = "; it is cancelled then, unless it delivers" if view.cancel_requested else ""
-    text = f"being attempted now by {by} since {at(since, now)} ({which}); its lease runs until {at(ends, now)}{asked}"
+    asked = "; it will be cancelled unless this attempt succeeds" if view.cancel_requested else ""
+    text = f"running on {by} since {at(since, now)} ({which}); its lease expires {at(ends, now)}{asked}"
     return Reason("running", text, since, ends)
 
 
@@ -306,14 +306,14 @@ def _ended(tx: Tx, now: int, seq: int, view: DeliveryView) -> Reason:
     if view.disposition == Disposition.CANCELLED.label:
         marks = [row for row in tx.rows(sql("transitions"), (seq,)) if row[2] in ("cancelled", "cancel_requested")]
         if not marks:
-            return Reason("cancelled", "cancelled; nothing more happens")
+            return Reason("cancelled", "cancelled; no further attempts")
         when, actor, why = marks[-1][1], marks[-1][6], marks[-1][7]
         who, because = f" by {actor}" if actor else "", f" ({why})" if why else ""
-        return Reason("cancelled", f"cancelled{who} {at(when, now)}{because}; nothing more happens", when)
-    word = "delivered" if view.disposition == Disposition.DELIVERED.label else "no_op, there was nothing to do,"
+        return Reason("cancelled", f"cancelled{who} {at(when, now)}{because}; no further attempts", when)
+    word = "delivered" if view.disposition == Disposition.DELIVERED.label else "finished as no_op (nothing to do)"
     if last is None:
-        return Reason(view.disposition, f"{word}; nothing is left to do")
-    text = f"{word} {at(last.ended_at, now)} by attempt {last.number} of {view.max_attempts}; nothing is left to do"
+        return Reason(view.disposition, f"{word}; no action needed")
+    text = f"{word} {at(last.ended_at, now)} on attempt {last.number} of {view.max_attempts}; no action needed"
     return Reason(view.disposition, text, last.ended_at)
 
 
@@ -321,10 +321,10 @@ def _planned(tx: Tx, now: int, seq: int) -> str:
     """Describe the replay, if any, that includes a dead delivery."""
     for redrive, state, why in tx.rows(sql("redrive_has"), (seq, now)):
         if state == State.HALTED:
-            return f"{redrive} is halted: {why}; it goes out again once that is resumed"
-        when = "in its turn" if state == State.RELEASING else "once somebody releases that"
-        return f"{redrive} brings it back {when}"
-    return "nothing sends it again"
+            return f"replay {redrive} is halted: {why}; resume the replay to send this delivery"
+        when = "is running" if state == State.RELEASING else "has not been started"
+        return f"included in replay {redrive}, which {when}"
+    return "no replay is planned"
 
 
 def parse(text: str) -> bytes | None:

@@ -45,12 +45,12 @@ _STATES: Final = ("in_line", "solo", "rate", "concurrency", "not_due", "held")
 """Reasons whose text can follow the word "is"."""
 _WORDS: Final = {
     What.DUE: "due",
-    What.SOLO: "to be attempted alone",
-    What.LATER: "waiting for their time",
+    What.SOLO: "waiting for an isolated process",
+    What.LATER: "scheduled",
     What.DISABLED: "held for a disabled destination",
     What.HELD: "held by an operator",
     What.RUNNING: "running",
-    What.LOST: "lost with their worker",
+    What.LOST: "with an expired lease",
 }
 
 
@@ -137,7 +137,7 @@ class Insight:
                 return _group(tx, now, _resolve(tx, target, destination, tenant))
             kind = GateKind.HANDLER if credential is None else GateKind.CREDENTIAL
             if [target, *named.values()].count(None) != len(named):
-                raise InvalidInput(f"--{kind.label} is asked about by itself", param=kind.label)
+                raise InvalidInput(f"--{kind.label} cannot be combined with another target", param=kind.label)
             return _group(tx, now, _known(tx, now, Gate(kind, handler or credential or "")))
 
         return self._ledger.read_sync(query)
@@ -164,7 +164,9 @@ class Insight:
             InvalidInput: The window is out of range.
         """
         if not MINUTE <= window_us <= MAX_WINDOW_US:
-            raise InvalidInput("a window is 1 minute to 6 hours", param="window", hint="figures are kept for 6 hours")
+            raise InvalidInput(
+                "window must be 1 minute to 6 hours", param="window", hint="statistics are kept for 6 hours"
+            )
         estimate = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: figured.figures(tx, ledger_now(tx, estimate), window_us))
 
@@ -182,10 +184,10 @@ def _known(tx: Tx, now: int, gate: Gate) -> Gate:
     if gate.name in known or _live(tx, now, gate):
         return gate
     meant = near(tx, gate)
-    listed = f"there are: {', '.join(sorted(known)[:10])}" if known else None
+    listed = f"known names: {', '.join(sorted(known)[:10])}" if known else None
     what = "handler" if gate.kind is GateKind.HANDLER else "credential scope"
     raise NotFound(
-        f"the ledger knows no {what} {gate.name!r}",
+        f"there is no {what} {gate.name!r} in the ledger",
         param=gate.kind.label,
         hint=f"did you mean {meant}?" if meant else listed,
     )
@@ -193,7 +195,7 @@ def _known(tx: Tx, now: int, gate: Gate) -> Gate:
 
 def _resolve(tx: Tx, target: str | None, destination: str | None, tenant: str | None) -> Gate:
     if target is not None and destination is not None:
-        raise InvalidInput("name one target", param="target")
+        raise InvalidInput("specify either a target or --destination, not both", param="target")
     wanted = destination if destination is not None else target
     if wanted is None:
         return Gate(GateKind.ALL) if tenant is None else _tenant(tx, tenant)
@@ -206,16 +208,16 @@ def _resolve(tx: Tx, target: str | None, destination: str | None, tenant: str | 
         raise InvalidInput(
             f"tenants {', '.join(sorted(whose for _, whose in found))} each have a destination {wanted!r}",
             param="tenant",
-            hint="give --tenant, or the destination's ID",
+            hint="add --tenant, or use the destination's ID",
         )
     is_destination, is_tenant = map(bool, tx.rows(sql("why_known"), (wanted,))[0])
     if destination is not None or tenant is not None:
         is_tenant = False
     if (found or is_destination) and is_tenant:
         raise InvalidInput(
-            f"{wanted!r} is a destination and a tenant",
+            f"{wanted!r} is both a destination and a tenant",
             param="target",
-            hint=f"give --destination {wanted} or --tenant {wanted}",
+            hint=f"use --destination {wanted} or --tenant {wanted}",
         )
     if found:
         return Gate(GateKind.DESTINATION, found[0][0])
@@ -224,9 +226,9 @@ def _resolve(tx: Tx, target: str | None, destination: str | None, tenant: str | 
     if is_tenant:
         return Gate(GateKind.TENANT, wanted)
     meant = near(tx, Gate(GateKind.DESTINATION, wanted)) or near(tx, Gate(GateKind.TENANT, wanted))
-    other = "a handler is asked about with --handler, a credential scope with --credential"
+    other = "use --handler for a handler, or --credential for a credential scope"
     raise NotFound(
-        f"there is no destination or tenant {wanted!r}, and no work was accepted for one",
+        f"there is no destination or tenant {wanted!r} in the ledger",
         param="target",
         hint=f"did you mean {meant}?" if meant else other,
     )
@@ -234,7 +236,7 @@ def _resolve(tx: Tx, target: str | None, destination: str | None, tenant: str | 
 
 def _tenant(tx: Tx, tenant: str) -> Gate:
     if not tx.rows(sql("why_known"), (tenant,))[0][1]:
-        raise NotFound(f"there is no tenant {tenant!r}, and no work was accepted for one", param="tenant")
+        raise NotFound(f"there is no tenant {tenant!r} in the ledger", param="tenant")
     return Gate(GateKind.TENANT, tenant)
 
 
@@ -275,7 +277,7 @@ def _group(tx: Tx, now: int, gate: Gate) -> Because:
     if seen is None:
         dead = _dead(tx, now, gate, names)
         among = f" among its newest {LOOKED:,} deliveries" if _cut(tx, gate) else ""
-        nothing = Reason("nothing", f"nothing waits for {whose}{among}")
+        nothing = Reason("nothing", f"nothing is waiting for {whose}{among}")
         reasons = [nothing, *([] if dead is None else [dead]), *shut]
     else:
         view, causes = of_delivery(tx, now, found[seen].seq, names)
@@ -335,8 +337,8 @@ def _dead(tx: Tx, now: int, gate: Gate, names: Names) -> Reason | None:
     total, most = sum(one.count for one in counts), counts[0]
     newest = max(one.newest_at for one in counts)
     are = "delivery is" if total == 1 else "deliveries are"
-    why = f"{most.cause}, last {most.category}"
-    why = f"for {why}" if len(counts) == 1 else f"{most.count:,} of them for {why}"
+    why = f"{most.cause}, last failure {most.category}"
+    why = f"with cause {why}" if len(counts) == 1 else f"{most.count:,} of them with cause {why}"
     options = "" if gate.kind is GateKind.ALL else f" {names.options(gate)}"
     text = f"{total:,} {are} dead, {why}, the newest {at(newest, now)}: redrive dead list{options}"
     return Reason("dead", text, since_at=min(one.oldest_at for one in counts))
@@ -370,15 +372,14 @@ def _overloads(meter: Meter, gate: Gate, measured: Load) -> list[Load]:
 def _said(told: Reason, seen: What, found: Live, one: str, now: int) -> str:
     """Phrase one delivery's reason as the explanation for its group."""
     if seen is What.RUNNING:
-        return f"nothing waits: the oldest that runs began {at(found[seen].at, now)}"
+        return f"nothing is waiting: the oldest running attempt started {at(found[seen].at, now)}"
     return f"{'nothing is due: the first' if seen is What.LATER else 'the oldest'}, {one}, {_lower(told)}"
 
 
 def _aside(told: Reason, one: str) -> Reason:
     """Add the delivery ID to a secondary reason, unless the reason applies to a whole limit scope."""
     if told.code == "age":
-        text = told.text.replace("its age budget", f"the age budget of {one}", 1).replace(": it is", ": that one is", 1)
-        return replace(told, text=text)
+        return replace(told, text=told.text.replace("the delivery", one, 1))
     return told if told.over is not None else replace(told, text=f"{one} {_lower(told)}")
 
 
@@ -386,7 +387,7 @@ def _lower(told: Reason) -> str:
     """Turn a reason into a predicate: ``has its next attempt ...``, ``is scheduled for ...``."""
     if told.text.startswith("next attempt"):
         return f"has its {told.text}"
-    return f"{'is' if told.code in _STATES else 'waits:'} {told.text}"
+    return f"{'is' if told.code in _STATES else 'is waiting:'} {told.text}"
 
 
 def _counts(found: Live) -> str:

@@ -17,13 +17,13 @@ from redrive.operations.audit_descriptions import REFUSED, Change
 
 ACTIONS: Final = {
     "gate": "pauses",
-    "redrive": "redrives",
+    "redrive": "replays",
     "destination": "destinations",
     "delivery": "deliveries",
     "limit": "limits",
     "schedule": "schedules",
     "token": "tokens",
-    "access": "refusals",
+    "access": "permission denials",
 }
 SOURCES: Final = ("console", "cli", "api", "library")
 
@@ -32,13 +32,13 @@ _REDRIVES: Final = {
     "plan": "planned",
     "approve": "approved",
     "reject": "rejected",
-    "start": "released",
+    "start": "started",
     "halt": "halted",
     "resume": "resumed",
     "rate": "changed the rate of",
     "end": "ended",
     "done": "finished",
-    "expired": "let expire",
+    "expired": "expired",
 }
 
 
@@ -46,16 +46,16 @@ def did(one: Change) -> str:
     """Describe an audited action without its target ID, which is displayed separately."""
     noun, _, verb = one.entry.action.partition(".")
     if noun == "redrive" and verb in _REDRIVES:
-        return f"{_REDRIVES[verb]} a redrive"
+        return f"{_REDRIVES[verb]} a replay"
     return one.did.replace(one.entry.target, "").strip() if one.entry.target[3:4] == "_" else one.did
 
 
 def _persons(count: int) -> str:
-    return {0: "redrive itself", 1: "1 person"}.get(count, f"{count:,} people")
+    return {0: "the system", 1: "1 person"}.get(count, f"{count:,} people")
 
 
 def _filter(visit: Visit) -> AuditFilter:
-    permit(visit.actor, Role.VIEWER, "look at the audit, which is about everybody", None)
+    permit(visit.actor, Role.VIEWER, "view the audit log", None)
     return AuditFilter(
         text=visit.given("q"),
         action=visit.given("action"),
@@ -75,12 +75,12 @@ def listed(visit: Visit) -> Response:
     changes, people = visit.app.audit.lately(visit.now - visit.now % DAY)
     title = f"{changes} change{'' if str(changes) == '1' else 's'} since midnight, by {_persons(people)}"
     if not changes.count:
-        title = "Nothing was changed since midnight"
+        title = "No changes since midnight"
     return visit.page(
         "audit.html",
         "audit",
-        "Audit",
-        title_text=title if not query else "The last ones that match" if page.items else "Nothing matches",
+        "Audit log",
+        title_text=title if not query else "Matching entries" if page.items else "No matching entries",
         found=page.items,
         next=page.next,
         refused=REFUSED,

@@ -95,7 +95,7 @@ def search(visit: Visit) -> Response:
     """List deliveries, or redirect if the search text is an ID or a destination name."""
     q, state, after = visit.given("q"), visit.given("state") or "all", visit.given("after")
     if state not in STATES:
-        raise InvalidInput(f"a state is one of: {', '.join(STATES)}", param="state")
+        raise InvalidInput(f"state must be one of: {', '.join(STATES)}", param="state")
     after = visit.app.operations.begins(after)
     query, dropped, alike = choosing.query(visit), list[Dropped](), list[tuple[str, str]]()
     begun = visit.given("more") is not None  # the previous bulk hold reached its limit
@@ -305,7 +305,7 @@ def _letter(visit: Visit, one: DeadLetterView) -> Line:
         attempts=str(one.attempts),
         reason=" ".join(str(part) for part in (one.category, one.last_status, one.last_error) if part),
         in_doubt=one.effect == Verdict.IN_DOUBT,
-        word="died",
+        word="failed",
         at=one.died_at,
         listed_at=one.died_at,
     )

@@ -24,20 +24,20 @@ from redrive.recovery.preview import Selection
 _QUIET_US: Final = 60_000_000
 """Minimum time spent as a dead letter that the timeline shows as a gap."""
 _WAITS: Final = {
-    "paused": ("pause", "it is paused"),
-    "blocked": ("wait", "everybody was asked to"),
-    "breaker_open": ("breaker", "most attempts there failed"),
-    "breaker_half_open": ("breaker", "another one tries whether it works again"),
-    "rate": ("wait", "a limit on the rate is used up"),
-    "concurrency": ("wait", "all its places are taken"),
-    "no_worker": ("warn", "no running worker executes it"),
-    "expired": ("warn", "its age ran out, and a worker ends it"),
-    "held": ("pause", "somebody holds it"),
+    "paused": ("pause", "a pause is active"),
+    "blocked": ("wait", "the receiver is rate limiting us"),
+    "breaker_open": ("breaker", "the circuit breaker is open"),
+    "breaker_half_open": ("breaker", "the circuit breaker is testing the destination"),
+    "rate": ("wait", "a rate limit has been reached"),
+    "concurrency": ("wait", "a concurrency limit has been reached"),
+    "no_worker": ("warn", "no running worker has its handler"),
+    "expired": ("warn", "it has expired and a worker has yet to dead-letter it"),
+    "held": ("pause", "an operator put it on hold"),
     "disabled": ("off", "its destination is disabled"),
-    "in_line": ("wait", "it is due, and others are before it"),
-    "solo": ("wait", "it is attempted alone"),
-    "put_off": ("wait", "it was put off at no charge"),
-    "turn": ("wait", "its turn has not come"),
+    "in_line": ("wait", "it is queued for a worker"),
+    "solo": ("wait", "it needs an isolated process"),
+    "put_off": ("wait", "it was deferred without using an attempt"),
+    "turn": ("wait", "it is queued"),
 }
 _OF_OTHERS: Final = ("in_line", "solo", "rate", "concurrency", "overload")
 """Reasons that reveal other tenants' activity."""
@@ -154,11 +154,11 @@ def headline(visit: Visit, view: DeliveryView, attempts: Sequence[AttemptView], 
     following = f"Attempt {view.attempt + 1} of {view.max_attempts}"
     if view.disposition == "leased":
         since = clock(view.started_at or now, now)
-        title = f"Attempt {view.attempt} of {view.max_attempts} is running since {since}"
+        title = f"Attempt {view.attempt} of {view.max_attempts} has been running since {since}"
         return Headline("run", "run", title, f"{sentence(dated(because.text, now))}.")
     if view.disposition == "waiting":
-        latest = f"Out of attempts, or at {clock(view.deadline_at, now)} at the latest"
-        ends = f"{latest}, it is dead, and nothing sends it by itself."
+        latest = f"If it runs out of attempts or is not delivered by {clock(view.deadline_at, now)}"
+        ends = f"{latest}, it becomes a dead letter."
         reasons = _known(visit, because)
         code = reasons[0].code if reasons else "turn"
         if code == "retry" and last is not None:
@@ -166,21 +166,21 @@ def headline(visit: Visit, view: DeliveryView, attempts: Sequence[AttemptView], 
             title = f"{following} starts at {clock(view.available_at, now)}, {why}"
             return Headline("wait", "", title, f"That is {ago(view.available_at, now)}. {ends}")
         if code == "not_due":
-            title = f"{following} starts at {clock(view.available_at, now)}, the time that it was given"
+            title = f"{following} is scheduled for {clock(view.available_at, now)}"
             return Headline("wait", "", title, f"That is {ago(view.available_at, now)}. {ends}")
         icon, why = _WAITS.get(code, ("wait", code.replace("_", " ")))
         tone = "" if code in (*_OF_OTHERS, "put_off", "turn") else "warn"
-        told = [sentence(dated(one.text, now)) for one in reasons if one.text] or ["It goes out when that comes"]
-        return Headline(icon, tone, f"It waits, because {why}", f"{'. '.join(told)}.")
+        told = [sentence(dated(one.text, now)) for one in reasons if one.text] or ["It will be sent automatically"]
+        return Headline(icon, tone, f"Waiting because {why}", f"{'. '.join(told)}.")
     if view.disposition == "dead":
         return _dead(view, target, last, because, now)
     ended = last.ended_at if last is not None else view.first_queued_at
     if view.disposition == "cancelled":
         return Headline("off", "off", "Cancelled", f"{sentence(dated(because.text, now))}.")
-    word = "Delivered" if view.disposition == "delivered" else "There was nothing to do"
+    word = "Delivered" if view.disposition == "delivered" else "Finished with nothing to do"
     title = f"{word} at {clock(ended, now)}, on attempt {view.attempt} of {view.max_attempts}"
     return Headline(
-        "ok" if word == "Delivered" else "noop", "off", title, f"That was {ago(ended, now)}. Nothing is left to do."
+        "ok" if word == "Delivered" else "noop", "off", title, f"Completed {ago(ended, now)}. No action needed."
     )
 
 
@@ -195,16 +195,16 @@ def _known(visit: Visit, because: Because) -> list[Reason]:
 def _dead(view: DeliveryView, target: str, last: AttemptView | None, because: Because, now: int) -> Headline:
     since = clock(because.since_at or now, now)
     if view.effect == Verdict.APPLIED:
-        lead = "The success was reported too late to count. Nothing sends it again by itself."
-        acted = f"{target} did act on it" if view.destination else "it took effect"
-        return Headline("dead", "bad", f"Dead since {since}, though {acted}", lead)
+        lead = "Success was reported too late to change the delivery's state. It will not be retried automatically."
+        acted = f"{target} processed it" if view.destination else "it took effect"
+        return Headline("dead", "bad", f"Dead-lettered at {since}, although {acted}", lead)
     if view.effect == Verdict.IN_DOUBT:
-        lead = "Nothing sends it again by itself: a person decides."
-        acted = f"{target} may have acted on it" if view.destination else "it may have taken effect"
-        return Headline("dead", "bad", f"Dead since {since}, and {acted}", lead)
-    why = f"{target} {said(last.category, last.status)}" if last is not None else "its age ran out"
-    lead = "No attempt can have taken effect. Nothing sends it again by itself."
-    return Headline("dead", "bad", f"Dead since {since}, because {why}", lead)
+        lead = "It will not be retried automatically. Check the outcome, then replay or discard it."
+        acted = f"{target} may have processed it" if view.destination else "it may have taken effect"
+        return Headline("dead", "bad", f"Dead-lettered at {since}, but {acted}", lead)
+    why = f"{target} {said(last.category, last.status)}" if last is not None else "it reached its max age"
+    lead = "No attempt took effect. It will not be retried automatically."
+    return Headline("dead", "bad", f"Dead-lettered at {since}, because {why}", lead)
 
 
 # --- the timeline ------------------------------------------------------------------------------------
@@ -216,13 +216,13 @@ def items(view: DeliveryView, entries: Sequence[TimelineEntry], now: int) -> Ite
     died_at: int | None = None
     for entry in entries:
         if died_at is not None and entry.at - died_at > _QUIET_US:
-            yield Item("gap", lasting(entry.at - died_at), None, "", "", "in quarantine: nothing was sent")
+            yield Item("gap", lasting(entry.at - died_at), None, "", "", "in the dead-letter queue")
         died_at = entry.at if entry.kind == "dead_letter" else None
         if entry.kind == "accepted":
             facts = entry.facts
-            yield _generation("As it was accepted", facts, 0, entry.at)
+            yield _generation("Original delivery", facts, 0, entry.at)
         if entry.kind == "generation":
-            yield _generation("Brought back by a redrive", entry.facts, entry.facts["generation"], entry.at)
+            yield _generation("Replay", entry.facts, entry.facts["generation"], entry.at)
         elif entry.kind != "retry":
             yield _item(entry, retries.get(entry.facts.get("fence")), now)
     if view.disposition == "waiting" and view.available_at > now:
@@ -238,7 +238,7 @@ def items(view: DeliveryView, entries: Sequence[TimelineEntry], now: int) -> Ite
             rest=f" {at}",
         )
     elif view.disposition == "dead":
-        yield Item("ahead", "now", now, "", "", "In quarantine until somebody decides")
+        yield Item("ahead", "now", now, "", "", "In the dead-letter queue until replayed or discarded")
 
 
 def _generation(name: str, facts: dict[str, Any], number: int, at: int) -> Item:
@@ -270,7 +270,7 @@ def _item(entry: TimelineEntry, retry: TimelineEntry | None, now: int) -> Item:
         name = f"Dead letter {facts['dead_letter']:,}" if "dead_letter" in facts else "Dead letter"
         return Item("", when, entry.at, "dead", "bad", "", name, rest=f": {rest}")
     if entry.kind in ("planned", "approved"):
-        icon, word = ("plan", "Put on a redrive") if entry.kind == "planned" else ("yes", "That was approved")
+        icon, word = ("plan", "Added to a replay") if entry.kind == "planned" else ("yes", "Replay approved")
         said_ = f"{word} by {facts['actor']}: “{facts['reason']}”"
         return Item("", when, entry.at, icon, "", said_, small=facts["redrive"])
     icon = {"paused": "pause", "held": "pause", "cancelled": "off"}.get(entry.kind, "")
@@ -294,5 +294,5 @@ def _ended(entry: TimelineEntry, retry: TimelineEntry | None, now: int) -> Item:
     if retry is not None:
         rest += f". Next attempt at {str(retry.facts['next_at'])[11:19]}"
     elif outcome == "retryable":
-        rest += ". It was the last: nothing tries it again by itself"
-    return Item("", "", entry.at, icon, tone, "Ended ", outcome, str(facts["category"]), rest)
+        rest += ". No more automatic retries"
+    return Item("", "", entry.at, icon, tone, "Outcome ", outcome, str(facts["category"]), rest)

@@ -43,16 +43,16 @@ def listed(visit: Visit) -> Response:
     found = [one for one in Overview(visit.app.ledger).destinations(tenant=visit.tenant) if one.destination]
     bad = sum(one.does >= Does.BREAKER for one in found)
     back = sum(0 < one.does < Does.BREAKER for one in found)
-    parts = [f"{bad} of {plural(len(found), 'destination')} {'fails' if bad == 1 else 'fail'}"] if bad else []
+    parts = [f"{bad} of {plural(len(found), 'destination')} {'is' if bad == 1 else 'are'} failing"] if bad else []
     of = "" if parts else f" of {plural(len(found), 'destination')}"
-    parts += [f"{back}{of} {'is' if back == 1 else 'are'} held back"] if back else []
+    parts += [f"{back}{of} {'is' if back == 1 else 'are'} blocked"] if back else []
     return visit.page(
         "destinations.html",
         "destinations",
         "Destinations",
         found=found[:_SHOWN],
         total=len(found),
-        title_text=", ".join(parts) if parts else "All destinations work" if found else "No destination is registered",
+        title_text=", ".join(parts) if parts else "All destinations are healthy" if found else "No destinations yet",
         sign=sign,
         link=link,
         why=why,
@@ -134,8 +134,8 @@ def _set_by(visit: Visit, gate: GateView | None) -> str:
     if gate is None or gate.origin is None:
         return ""
     if gate.origin != OPERATOR:
-        return "learnt from its answers 429" if gate.origin == ANSWERS else "in the configuration"
-    return f"by {gate.limited_by}, {clock(gate.limited_at or visit.now, visit.now)}"
+        return "adaptive, from 429 responses" if gate.origin == ANSWERS else "configuration"
+    return f"{gate.limited_by}, {clock(gate.limited_at or visit.now, visit.now)}"
 
 
 def trial(done: Iterable[TimelineEntry], since: int) -> Trial:
@@ -162,7 +162,7 @@ def _told(visit: Visit, standing: Standing, one: TimelineEntry) -> tuple[int, st
         icon, tone = ("yes", "ok") if _succeeded(one) else ("dead", "bad")
     text = one.text
     if one.kind in ("opened", "closed", "reopened"):
-        icon, text = "breaker", f"breaker {text}"
+        icon, text = "breaker", f"circuit breaker {text}"
     for name in (f" of destination {standing.name}", f" destination {standing.name}"):
         text = text.replace(name, "", 1)
     return one.at, icon, tone, sentence(dated(text, visit.now))
@@ -171,36 +171,38 @@ def _told(visit: Visit, standing: Standing, one: TimelineEntry) -> tuple[int, st
 def _headline(visit: Visit, one: Standing, showed: Trial) -> Headline:
     now = visit.now
     since = "" if one.since_at is None else f" since {minute(one.since_at, now)}"
-    wait = f"{waiting(one)}." if one.waits else "Nothing waits for it."
+    wait = f"{waiting(one)}." if one.waits else "No deliveries are waiting."
     if one.more and not one.waits:
-        wait = "What waits for it was not counted."
+        wait = "Waiting deliveries were not counted."
     if one.does is Does.PAUSED:
         if showed.shows == "works":
-            until = "and works again: the test succeeded"
+            until = "ready to resume: the test succeeded"
         elif one.until_at is None:
-            until = "until somebody resumes it"
+            until = "until resumed"
         else:
             until = f"until {minute(one.until_at, now)}"
-        return Headline("pause", "warn", f"Paused{since}, {until}", f"By {one.why}. {wait}")
+        return Headline("pause", "warn", f"Paused{since}, {until}", f"Paused by {one.why}. {wait}")
     if one.does is Does.DISABLED:
         tried = "" if one.until_at is None else f" {tries_again(one.until_at, now)}."
         return Headline("off", "warn", f"Disabled{since}: {one.why}", f"{wait}{tried}")
     if one.does is Does.BREAKER:
         tried = "" if one.until_at is None else f" {tries_again(one.until_at, now)}."
-        return Headline("breaker", "warn", f"Left alone{since}, because most attempts failed", f"{wait}{tried}")
+        return Headline(
+            "breaker", "warn", f"Circuit breaker open{since}, because most attempts failed", f"{wait}{tried}"
+        )
     if one.does is Does.FAILS and one.answers is not None:
-        lead = f"It {said(one.answers.category, one.answers.status)} last. {wait}"
-        return Headline("dead", "bad", f"Each attempt{since} has failed", lead)
+        lead = f"The destination {said(one.answers.category, one.answers.status)}. {wait}"
+        return Headline("dead", "bad", f"Every attempt{since} has failed", lead)
     if one.does is Does.BLOCKED:
         until = "" if one.until_at is None else f" until {minute(one.until_at, now)}"
-        return Headline("wait", "warn", f"It asked everybody to wait{until}", wait)
+        return Headline("wait", "warn", f"The receiver is rate limiting us{until}", wait)
     if one.tested_at is not None:
-        title = f"It works again: the test at {clock(one.tested_at, now)} succeeded"
-        return Headline("ok", "off", title, f"{wait} What is dead stays dead until somebody plans a redrive.")
+        title = f"Recovered: the test at {clock(one.tested_at, now)} succeeded"
+        return Headline("ok", "off", title, f"{wait} Dead letters are sent only if you replay them.")
     seen = one.answers
     if seen is None or seen.succeeded_at is None:
-        return Headline("todo", "", "Nothing was delivered to it lately", wait)
-    return Headline("ok", "off", f"It works: the last success was at {clock(seen.succeeded_at, now)}", wait)
+        return Headline("todo", "", "No recent successful deliveries", wait)
+    return Headline("ok", "off", f"Healthy: last success at {clock(seen.succeeded_at, now)}", wait)
 
 
 # --- actions -----------------------------------------------------------------------------------------

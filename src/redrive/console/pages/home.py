@@ -39,27 +39,27 @@ from redrive.ledger.records import DeadLetterView, PauseView
 
 _GROUPS: Final = {
     "Never sent": ("dns", "connect", "tls", "proxy", "timeout_unsent", "forbidden_address"),
-    "Answered with an error": ("credential_refused", "http_4xx", "gone", "http_429", "http_5xx", "http_3xx"),
-    "No clear answer": ("timeout_sent", "connection_lost", "bad_response", "http_gateway", "worker_lost"),
+    "Error response": ("credential_refused", "http_4xx", "gone", "http_429", "http_5xx", "http_3xx"),
+    "No clear response": ("timeout_sent", "connection_lost", "bad_response", "http_gateway", "worker_lost"),
 }
 """Failure categories grouped by the risk of replaying them. The rest go under ``_OWN``."""
-_OWN: Final = "The work itself"
+_OWN: Final = "Handler and other errors"
 _MATTER: Final[Mapping[str, str]] = {
-    Category.CREDENTIAL_REFUSED: ": its key, its secret",
-    Category.DNS: ": its name",
-    Category.TLS: ": its certificate",
-    Category.GONE: ": its address",
-    Category.HTTP_3XX: ": its address",
+    Category.CREDENTIAL_REFUSED: "’s credentials and signing secret",
+    Category.DNS: "’s hostname",
+    Category.TLS: "’s certificate",
+    Category.GONE: "’s URL",
+    Category.HTTP_3XX: "’s URL",
 }
 """Endings for "check the receiver", by failure category."""
 _STANDS: Final[Mapping[Does, str]] = {
-    Does.BLOCKED: "asked everybody to wait",
-    Does.PAUSED: "is paused",
-    Does.DISABLED: "is disabled",
+    Does.BLOCKED: "has been rate limiting us",
+    Does.PAUSED: "has been paused",
+    Does.DISABLED: "has been disabled",
 }
 _CLOSED: Final = frozenset({"paused", "disabled", "blocked", "breaker_open", "breaker_half_open"})
 """Reasons that block deliveries regardless of load."""
-_UNCLEAR: Final = frozenset(_GROUPS["No clear answer"])
+_UNCLEAR: Final = frozenset(_GROUPS["No clear response"])
 
 
 class Headline(NamedTuple):
@@ -93,7 +93,7 @@ def show(visit: Visit) -> Response:
     return visit.page(
         "home.html",
         "home",
-        "Why is it stopped?",
+        "Overview",
         told=told,
         state=f"{found.cause} {found.stuck is not None}",
         found=found,
@@ -166,7 +166,7 @@ def matter(standing: Standing) -> str:
     seen = standing.answers
     if seen is None or seen.category is None:
         return ""
-    return ": its address" if seen.status == HTTPStatus.NOT_FOUND else _MATTER.get(seen.category, "")
+    return "’s URL" if seen.status == HTTPStatus.NOT_FOUND else _MATTER.get(seen.category, "")
 
 
 def reason(standing: Standing) -> str:
@@ -184,26 +184,27 @@ def headline(visit: Visit, found: Situation) -> Headline:
     many = plural(due.count, "delivery") if not due.more else f"{due} deliveries"
     oldest = "" if found.oldest_due_us is None else f", the oldest for {lasting(found.oldest_due_us)}"
     if found.cause is Cause.EMPTY:
-        ready = (
-            f"The ledger is ready, and {plural(found.workers, 'worker')} {'is' if found.workers == 1 else 'are'} there."
-        )
-        return Headline("todo", "", "It is not: nothing has been accepted yet", ready)
+        ready = f"The ledger is ready, with {plural(found.workers, 'worker')} running."
+        return Headline("todo", "", "No deliveries yet", ready)
     if found.cause is Cause.NO_WORKER and not due.count:
-        told = "What it brings back goes out once one is started."
-        return Headline("dead", "bad", "No worker is running, and a redrive waits for one", told)
+        told = "The replay will continue when you start a worker."
+        return Headline("dead", "bad", "No worker is running, and a replay is waiting", told)
     if found.cause is Cause.NO_WORKER:
         return Headline(
-            "dead", "bad", f"No worker is running, and {many} {_are(due.count)} due", f"{many} wait{oldest}."
+            "dead", "bad", f"No worker is running, and {many} {_are(due.count)} due", f"{many} waiting{oldest}."
         )
     if found.cause is Cause.PAUSED and found.pause is not None:
         pause = found.pause
-        ends = "somebody resumes it" if pause.until_at is None else f"{minute(pause.until_at, now)}"
-        lead = f"By {pause.actor} until {ends}: {pause.reason}. {many} wait{oldest}."
-        return Headline("pause", "warn", f"Since {minute(pause.paused_at, now)} everything is paused", lead)
+        ends = "resumed" if pause.until_at is None else f"{minute(pause.until_at, now)}"
+        lead = f"Paused by {pause.actor} until {ends}: {pause.reason}. {many} waiting{oldest}."
+        return Headline("pause", "warn", f"Everything has been paused since {minute(pause.paused_at, now)}", lead)
     if found.cause is Cause.UNSERVED:
         names = ", ".join(found.unserved[:5])
         return Headline(
-            "warn", "warn", f"No running worker executes {names}", "What was accepted for it waits for one that does."
+            "warn",
+            "warn",
+            f"No running worker executes {names}",
+            "Deliveries will wait until a worker with their handler starts.",
         )
     if found.cause is Cause.FAILING and worst is not None:
         return _failing(visit, worst, now)
@@ -212,15 +213,15 @@ def headline(visit: Visit, found: Situation) -> Headline:
     if found.cause is Cause.WAITS:
         return _waits(visit, found, many)
     if found.cause is Cause.DYING:
-        died = f"All goes on, but {plural(found.dead, 'delivery')} died in the last {lasting(now - found.since_at)}"
+        died = f"Running, with {plural(found.dead, 'dead letter')} in the last {lasting(now - found.since_at)}"
         return Headline(
-            "ok", "off", died, "Everything that is due is being done. What died stays as it is until somebody decides."
+            "ok", "off", died, "Due deliveries are being processed. Dead letters are sent only if you replay them."
         )
     lead = "Nothing is due." if not due.count else f"{sentence(many)} {_are(due.count)} due{oldest}."
     if found.accepted_at is not None and found.delivered_at is not None:
         accepted, delivered = ago(found.accepted_at, now), ago(found.delivered_at, now)
-        lead = f"The last delivery was accepted {accepted}, and the last one was delivered {delivered}. {lead}"
-    return Headline("ok", "off", "It is not: everything that is due is being done", lead)
+        lead = f"Last delivery accepted {accepted}; last success {delivered}. {lead}"
+    return Headline("ok", "off", "Everything is running normally", lead)
 
 
 def _are(count: int, one: str = "is", many: str = "are") -> str:
@@ -230,8 +231,8 @@ def _are(count: int, one: str = "is", many: str = "are") -> str:
 def waiting(one: Standing) -> str:
     """Format a backlog as ``1 delivery is waiting`` or ``640 deliveries or more are waiting``."""
     if one.more:
-        return f"{plural(one.waits, 'delivery')} or more wait"
-    return f"{plural(one.waits, 'delivery')} {_are(one.waits, 'waits', 'wait')}"
+        return f"{plural(one.waits, 'delivery')} or more are waiting"
+    return f"{plural(one.waits, 'delivery')} {_are(one.waits)} waiting"
 
 
 def _waits(visit: Visit, found: Situation, many: str) -> Headline:
@@ -241,15 +242,19 @@ def _waits(visit: Visit, found: Situation, many: str) -> Headline:
         title = f"{many} {_are(found.due.count)} due, the oldest for {lasting(now - found.stuck.since_at)}"
         return Headline("wait", "warn", title, f"{sentence(dated(_why(visit, found.stuck), now))}.")
     first, more = found.pauses[0], len(found.pauses) - 1
-    title = f"Since {minute(first.paused_at, now)} {_paused(visit, first)} is paused"
-    title += f", and so {_are(more)} {more:,} more" if more else ""
-    ends = "somebody resumes it" if first.until_at is None else minute(first.until_at, now)
-    return Headline("pause", "warn", title, f"By {first.actor} until {ends}: {first.reason}. Nothing has waited long.")
+    title = f"{_paused(visit, first)} has been paused since {minute(first.paused_at, now)}"
+    title += f" ({plural(more, 'other pause')} active)" if more else ""
+    ends = "resumed" if first.until_at is None else minute(first.until_at, now)
+    return Headline(
+        "pause", "warn", title, f"Paused by {first.actor} until {ends}: {first.reason}. No delivery has waited long."
+    )
 
 
 def _paused(visit: Visit, pause: PauseView) -> str:
     """Return the display name of a pause's scope."""
-    return visit.called(pause.name) if pause.kind == GateKind.DESTINATION.label else f"{pause.kind} {pause.name}"
+    return (
+        visit.called(pause.name) if pause.kind == GateKind.DESTINATION.label else f"{sentence(pause.kind)} {pause.name}"
+    )
 
 
 def _why(visit: Visit, stuck: Stuck) -> str:
@@ -259,7 +264,7 @@ def _why(visit: Visit, stuck: Stuck) -> str:
         return reason.text
     own = {str(Gate(GateKind.ALL)), *(str(Gate(GateKind.TENANT, one)) for one in tenants)}
     own |= {str(Gate(GateKind.DESTINATION, one)) for one in visit.destinations}
-    return reason.text if reason.code in _CLOSED and reason.over in own else "its turn has not come yet"
+    return reason.text if reason.code in _CLOSED and reason.over in own else "the oldest delivery is still queued"
 
 
 def _others_go_on(visit: Visit, found: Situation) -> bool:
@@ -273,46 +278,46 @@ def _others_go_on(visit: Visit, found: Situation) -> bool:
 
 def _kept_back(visit: Visit, worst: Standing, found: Situation) -> Headline:
     now = found.now_at
-    since = "" if worst.since_at is None else f"since {minute(worst.since_at, now)} "
-    stands = f"{since}{visit.called(worst.destination)} {_STANDS[worst.does]}"
+    since = "" if worst.since_at is None else f" since {minute(worst.since_at, now)}"
+    stands = f"{visit.called(worst.destination)} {_STANDS[worst.does]}{since}"
     if worst.waits:
         title = f"{waiting(worst)}: {stands}"
     else:
-        title = f"{sentence(stands)}, and {plural(worst.total, 'delivery')} to it {_are(worst.total)} dead"
+        title = f"{stands} and has {plural(worst.total, 'dead letter')}"
     until = "" if worst.until_at is None else f", until {minute(worst.until_at, now)}"
-    by = "By " if worst.does is Does.PAUSED else ""
+    by = "Paused by " if worst.does is Does.PAUSED else ""
     why = f"{by}{worst.why}{until}. " if worst.why else ""
-    rest = "Everything else goes on." if _others_go_on(visit, found) else ""
+    rest = "Other destinations are not affected." if _others_go_on(visit, found) else ""
     return Headline(DOES[worst.does].icon, "warn", title, f"{why}{rest}".strip())
 
 
 def _failing(visit: Visit, worst: Standing, now: int) -> Headline:
     name = visit.called(worst.destination)
-    since = "" if worst.since_at is None else f"Since {minute(worst.since_at, now)} "
+    since = "" if worst.since_at is None else f" since {minute(worst.since_at, now)}"
     seen = worst.answers
     if worst.does is Does.BREAKER:
-        title = sentence(f"{since}{name} is left alone, because most attempts failed")
+        title = sentence(f"the circuit breaker for {name} has been open{since}")
     else:
         refuses = seen is not None and seen.category in REFUSALS
-        title = sentence(f"{since}{name} has {'refused' if refuses else 'failed'} every request")
+        title = sentence(f"every request to {name} has {'been rejected' if refuses else 'failed'}{since}")
         if not worst.destination:
-            title = sentence(f"{since}every job has failed")
+            title = sentence(f"every job has failed{since}")
     return Headline("dead", "bad", title, _consequence(seen, worst, now))
 
 
 def _consequence(seen: Answers | None, worst: Standing, now: int) -> str:
     """Explain how a destination's failures affect its waiting deliveries."""
-    tried = "Each delivery is tried again until its attempts or its age run out, and is dead then."
+    tried = "Deliveries are retried until they run out of attempts or expire, and then become dead letters."
     if worst.does is Does.BREAKER and worst.until_at is not None:
-        others = "; the others wait and spend no attempt" if worst.waits else ""
+        others = "; the others wait without using attempts" if worst.waits else ""
         tried = f"{tries_again(worst.until_at, now)}{others}."
     if seen is None or seen.category is None:
         return tried
-    what = f"It {said(seen.category, seen.status)}"
+    what = f"The {'destination' if worst.destination else 'handler'} {said(seen.category, seen.status)}"
     if seen.category == Category.CREDENTIAL_REFUSED:
-        return f"{what}: it refuses our credential. {tried}"
+        return f"{what}: it rejects our credentials. {tried}"
     if seen.category in REFUSALS:
-        return f"{what}, a final refusal: each new delivery to it dies at its first attempt."
+        return f"{what}. This is a permanent failure, so new deliveries are dead-lettered on their first attempt."
     if seen.category in _UNCLEAR:
-        return f"{what}, so that each attempt may have taken effect. {tried}"
+        return f"{what}, so these attempts may have taken effect. {tried}"
     return f"{what}. {tried}"

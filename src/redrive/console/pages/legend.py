@@ -9,4 +9,4 @@ from redrive.console.request_context import Visit
 
 def show(visit: Visit) -> Response:
     """Render the status legend and keyboard shortcuts."""
-    return visit.page("help.html", "", "Signs and keys")
+    return visit.page("help.html", "", "Legend and shortcuts")

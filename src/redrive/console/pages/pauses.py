@@ -29,7 +29,7 @@ def resume(visit: Visit) -> Response:
     """End a pause, so that its waiting deliveries can start."""
     kind = _KINDS.get(visit.form.get("kind", ""))
     if kind is None:
-        raise InvalidInput(f"a pause stands over one of: {', '.join(_KINDS)}", param="kind")
+        raise InvalidInput(f"kind must be one of: {', '.join(_KINDS)}", param="kind")
     gate = Gate(kind, visit.form.get("name", ""))
     visit.app.operations.pausing.resume(gate, reason=visit.form.get("reason", ""), actor=visit.actor)
     return visit.go("/")

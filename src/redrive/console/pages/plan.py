@@ -197,7 +197,7 @@ def new(visit: Visit) -> Response:
     return visit.page(
         "redrive-many.html",
         "redrives",
-        "New plan",
+        "New replay",
         state="lost" if lost else "looking",
         again=visit.href("/redrives/new", **_address(visit, query)) if lost else None,
         many=many,
@@ -225,7 +225,7 @@ def _plan(
     return visit.page(
         "redrive-new.html",
         "redrives",
-        "New plan",
+        "New replay",
         found=found,
         looked_at=looked_at,
         to=visit.several(group.destination for group in found.groups if group.again),
@@ -318,7 +318,7 @@ def create(visit: Visit) -> Response:
             return _make(visit, chosen, how, reason, beside=beside)
         except Forbidden as exc:
             if beside:  # audit here, because the progress page only displays the error
-                visit.refusals.tell(visit.actor, "plan a redrive", exc.message)
+                visit.refusals.tell(visit.actor, "plan a replay", exc.message)
             raise
 
     pressed = (str(visit.actor), visit.asked, frozenset(visit.form.items()))
@@ -345,7 +345,7 @@ def _make(visit: Visit, chosen: Selection, how: Pacing, reason: str, *, beside: 
             query = choosing.query(visit)
             about = Looking(_counted(visit, chosen), query, visit.now)
             visit.late.begin([_name(visit, query)], look.summed, about=about, beside=False)
-        raise Conflict("it is not what the page has shown any more", param="plan", hint="look at it again")
+        raise Conflict("the plan has changed since the preview", param="plan", hint="review it and submit again")
     chosen = replace(chosen, doubts_settled=look.settled)
     view = visit.app.plans.create(chosen, reason=reason, actor=visit.actor, pacing=how, seen=look.now)
     if not (view.needs_approval or second):
@@ -357,13 +357,13 @@ def making(visit: Visit) -> Response:
     """Show progress while a large plan is created, then redirect to the plan or show the error."""
     task = visit.late.find((str(visit.actor), visit.request.path_params["number"]))
     if task is None:
-        raise NotFound("that is not being made any more", hint="if it was made, it is among the redrives")
+        raise NotFound("this progress page has expired", hint="if the plan was created, it is listed under Replays")
     visit.form, many, _ = task.about
     if not task.done:
         return visit.page(
             "redrive-many.html",
             "redrives",
-            "New plan",
+            "New replay",
             state="making",
             again=None,
             many=many,

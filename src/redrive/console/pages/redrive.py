@@ -35,15 +35,15 @@ _STILL_DEAD: Final = ("held", "expired", "elsewhere")
 _SEEN: Final = "seen"
 """Value of the ``changes`` query parameter that shows the cached comparison."""
 _STEPS: Final = {
-    "redrive.plan": ("plan", "", "Asked for"),
+    "redrive.plan": ("plan", "", "Requested"),
     "redrive.approve": ("yes", "", "Approved"),
     "redrive.reject": ("off", "", "Rejected"),
-    "redrive.start": ("go", "", "Released"),
+    "redrive.start": ("go", "", "Started"),
     "redrive.halt": ("halt", "bad", "Halted"),
     "redrive.resume": ("go", "", "Resumed"),
     "redrive.rate": ("go", "", "Rate changed"),
     "redrive.end": ("off", "", "Ended"),
-    "redrive.done": ("ok", "ok", "Done: nothing is under way any more"),
+    "redrive.done": ("ok", "ok", "Completed"),
     "redrive.expired": ("off", "", "Expired"),
 }
 
@@ -106,15 +106,15 @@ def _changes(visit: Visit, view: RedriveView, *, seen: bool) -> Task:
 def _second(visit: Visit, view: RedriveView) -> Iterator[Check]:
     """Yield the approval check, if the plan is awaiting approval."""
     if view.awaits_approval and visit.may(Role.APPROVER) and not is_same_person(visit.actor, view.author):
-        yield Check("yes", "ok", "A second person", "You: an approver, and not who asked")
+        yield Check("yes", "ok", "Approval", "You can approve: you are an approver and not the requester")
     elif view.awaits_approval:
-        yield Check("todo", "warn", "A second person", f"Needed: an approver who is not {view.author}")
+        yield Check("todo", "warn", "Approval required", f"An approver other than {view.author} must approve")
 
 
 def canary(first: Mapping[str, int]) -> str:
     """Summarize the outcomes of the canary batch."""
     told = f"{first.get('delivered', 0):,} of {sum(first.values()):,} were delivered"
-    others = {"failed": "failed again", "skipped": "skipped", "under_way": "under way", "to_go": "still to go"}
+    others = {"failed": "failed again", "skipped": "skipped", "under_way": "in progress", "to_go": "remaining"}
     return ", ".join([told, *(f"{first[state]:,} {word}" for state, word in others.items() if state in first)])
 
 
@@ -162,7 +162,7 @@ def step(one: Change) -> tuple[int, str, str, str]:
     entry = one.entry
     icon, tone, word = _STEPS.get(entry.action, ("", "", one.did))
     by = "" if entry.actor == "redrive" else f" by {entry.actor}"
-    itself = " by itself" if entry.actor == "redrive" and entry.action == "redrive.halt" else by
+    itself = " automatically" if entry.actor == "redrive" and entry.action == "redrive.halt" else by
     reason = f": “{entry.reason}”" if entry.reason and entry.action != "redrive.start" else ""
     return entry.at, icon, tone, f"{word}{itself}{reason}"
 
@@ -172,26 +172,35 @@ def headline(visit: Visit, view: RedriveView) -> Headline:
     now, progress, to = visit.now, view.progress, visit.targets(view)
     standing = view.standing(now)
     if standing is State.PLANNED:
-        many = plural(view.selected, "dead delivery")
-        asked = f"Asked for by {view.author} at {clock(view.created_at, now)}: “{view.reason}”."
+        many = plural(view.selected, "dead letter")
+        asked = f"Requested by {view.author} at {clock(view.created_at, now)}: “{view.reason}”."
         if view.awaits_approval:
-            return Headline("todo", "warn", f"Send {many} to {to} again?", asked)
-        return Headline("plan", "", f"{many} can go to {to} again", asked)
+            return Headline("todo", "warn", f"Replay {many} to {to}?", asked)
+        return Headline("plan", "", f"Ready to replay {many} to {to}", asked)
     if standing is State.RELEASING and all(one.stale for one in visit.app.operations.workers()):
         waits = plural(progress.to_go + progress.under_way, "delivery")
-        title = f"No worker is running: {waits} {'waits' if waits[:2] == '1 ' else 'wait'} for one"
-        return Headline("dead", "bad", title, f"{progress.released:,} went out. The others do once one is started.")
+        title = f"No worker is running: {waits} waiting"
+        return Headline("dead", "bad", title, f"{progress.released:,} sent so far. Start a worker to send the rest.")
     if standing is State.RELEASING:
         left = round(progress.to_go * 1e6 / view.pace.per_second)
-        ends = f"; done at about {clock(now + left, now)}" if progress.to_go else "; the last ones are under way"
-        share = f" Now it is {100 * progress.failed / progress.ended:.1f}%." if progress.ended else ""
-        title = f"{progress.released:,} went out, {progress.failed:,} failed again{ends}"
-        return Headline("go", "run", title, f"It halts itself when more than {view.halt_percent}% fail.{share}")
+        ends = (
+            f"; finishing at about {clock(now + left, now)}"
+            if progress.to_go
+            else "; the last deliveries are in progress"
+        )
+        share = f" Current failure rate: {100 * progress.failed / progress.ended:.1f}%." if progress.ended else ""
+        title = f"{progress.released:,} sent, {progress.failed:,} failed again{ends}"
+        return Headline(
+            "go", "run", title, f"The replay halts automatically if more than {view.halt_percent}% fail.{share}"
+        )
     if standing is State.HALTED:
-        who = "itself" if view.decided_by == "redrive" else "you" if view.decided_by == visit.actor else view.decided_by
-        title = f"Halted by {who} at {clock(view.decided_at or now, now)}: {progress.to_go:,} have not gone out"
-        under = f" What is under way ({progress.under_way:,}) ends as it ends." if progress.under_way else ""
-        return Headline("halt", "bad", title, f"{sentence(view.decided_why or '')}. Nothing more is released.{under}")
+        by = "you" if view.decided_by == visit.actor else view.decided_by
+        who = "automatically" if view.decided_by == "redrive" else f"by {by}"
+        title = f"Halted {who} at {clock(view.decided_at or now, now)}: {progress.to_go:,} not sent"
+        under = f" Deliveries in progress ({progress.under_way:,}) keep retrying." if progress.under_way else ""
+        return Headline(
+            "halt", "bad", title, f"{sentence(view.decided_why or '')}. No more dead letters will be sent.{under}"
+        )
     ended = view.ended_at or now
     began = f"From {clock(view.started_at, now)} to " if view.started_at is not None else "At "
     lead = f"{began}{clock(ended, now)}, {ago(ended, now)}."
@@ -199,8 +208,8 @@ def headline(visit: Visit, view: RedriveView) -> Headline:
         title = f"Done: {progress.delivered:,} of {progress.selected:,} were delivered"
         title += f", {progress.failed:,} failed again" if progress.failed else ""
         return Headline("ok", "ok", title, lead)
-    title = f"{standing.capitalize()}: {progress.to_go:,} of {progress.selected:,} have not gone out"
-    return Headline("off", "off", title, f"{lead} They stay dead, and other plans may have them.")
+    title = f"{standing.capitalize()}: {progress.to_go:,} of {progress.selected:,} not sent"
+    return Headline("off", "off", title, f"{lead} Unsent dead letters can be included in another replay.")
 
 
 # --- actions -----------------------------------------------------------------------------------------
@@ -216,11 +225,11 @@ def decide(visit: Visit) -> Response:
     if visit.form.get("decision") == "reject":
         plans.reject(view.id, reason=_reason(visit), actor=visit.actor)
         return visit.go(f"/redrives/{view.id}")
-    permit(visit.actor, Role.APPROVER, "approve redrives")
+    permit(visit.actor, Role.APPROVER, "approve replays")
     if not is_same_person(visit.actor, view.author):  # the author gets the self-approval error instead
         wanted = typed(visit, view)
         if visit.form.get("name", "").strip().replace(",", "") != wanted.replace(",", ""):  # allow 1,200
-            raise InvalidInput(f"to approve it, type {wanted}", param="name")
+            raise InvalidInput(f"to approve, type {wanted}", param="name")
     plans.approve(view.id, reason=_reason(visit), actor=visit.actor, digest=visit.seen.get("digest"))
     visit.app.releases.start(view.id, actor=visit.actor, attended=True)
     return visit.go(f"/redrives/{view.id}")
@@ -260,7 +269,7 @@ def set_rate(visit: Visit) -> Response:
     """Change the replay's rate, up to the planned rate."""
     rate = _rate(visit)
     if rate is None:
-        raise InvalidInput("a rate is needed", param="rate")
+        raise InvalidInput("rate is required", param="rate")
     view = visit.app.releases.set_rate(_found(visit).id, rate, reason=_reason(visit), actor=visit.actor)
     return visit.go(f"/redrives/{view.id}")
 

@@ -36,15 +36,15 @@ def listed(visit: Visit) -> Response:
     found = visit.app.plans.list(before=before, limit=_PAGE, actor=visit.actor)
     going = sum(view.standing(visit.now) is State.RELEASING for view in found)
     waiting = sum(view.awaits_approval and view.standing(visit.now) is State.PLANNED for view in found)
-    parts = [f"{plural(going, 'redrive')} going out"] if going else []
+    parts = [f"{plural(going, 'replay')} running"] if going else []
     parts += [f"{waiting} awaiting approval"] if waiting else []
     return visit.page(
         "redrives.html",
         "redrives",
-        "Redrives",
+        "Replays",
         state=" ".join(view.state for view in found),
         found=found,
-        title_text=", ".join(parts) or "No redrive is going out",
+        title_text=", ".join(parts) or "No replays running",
         sign=lambda view: sign(view, visit.now),
         portions=portions,
         more=found[-1].id if len(found) == _PAGE else None,
@@ -62,16 +62,14 @@ def twice(visit: Visit, groups: Iterable[Group], seen_at: int) -> Check:
     doubted = [group for group in groups if group.in_doubt]
     in_doubt, many = {group.destination for group in doubted}, sum(group.in_doubt for group in doubted)
     if not many:
-        return Check("yes", "ok", "Nothing was done yet", "No attempt so far can have taken effect")
+        return Check("yes", "ok", "No earlier side effects", "No previous attempt took effect")
     to, repeats = visit.several(in_doubt), [visit.repeats(one, seen_at) for one in list(in_doubt)[:_ASKED]]
     if all(group.recognised for group in doubted) and len(repeats) == len(in_doubt) and all(repeats):
-        told = (
-            f"{many:,} may have taken effect, but {to} recognises a repeat by its ID: it has reported {sum(repeats):,}"
-        )
-        return Check("yes", "ok", "Nothing is done twice", told)
-    told = f"An attempt may have taken effect, and nothing shows that {to} recognises a repeat"
-    told += ": ask there first, or leave them out"
-    return Check("unsure", "warn", f"{many:,} may be done twice", told)
+        told = f"{many:,} may have taken effect, but {to} deduplicates by ID (duplicates reported: {sum(repeats):,})"
+        return Check("yes", "ok", "Receiver deduplicates", told)
+    told = f"Earlier attempts may have taken effect, and there is no evidence of deduplication by {to}"
+    told += ". Check for side effects first, or exclude these deliveries"
+    return Check("unsure", "warn", f"{many:,} may be processed twice", told)
 
 
 def checks(visit: Visit, found: Survey, second: bool) -> Iterator[Check]:
@@ -79,27 +77,27 @@ def checks(visit: Visit, found: Survey, second: bool) -> Iterator[Check]:
     for one in found.evidence:
         icon, tone = ("yes", "ok") if one.ok else ("warn", "warn")
         name = {
-            "changed": "Something changed",
-            "tested": "It works now",
-            "deployed": "A new version",
-            "restarted": "New workers",
+            "changed": "Settings changed",
+            "tested": "Test succeeded",
+            "deployed": "New version deployed",
+            "restarted": "Workers restarted",
         }.get(one.name, one.name)
-        yield Check(icon, tone, name if one.ok else "It does not work yet", sentence(dated(one.text, visit.now)))
+        yield Check(icon, tone, name if one.ok else "Still failing", sentence(dated(one.text, visit.now)))
     if not found.evidence:
         yield Check(
             "todo",
             "warn",
-            "Nothing changed",
-            "The ledger knows of no change since they died: your reason says what was mended",
+            "No fix recorded",
+            "No change has been recorded since these deliveries failed. Describe the fix in the reason field",
         )
     yield from bounds(visit, found.tenants, found.selected)
     if second:
-        yield Check("todo", "warn", "A second person", "Needed: an approver who is not you")
+        yield Check("todo", "warn", "Approval required", "An approver other than you must approve")
 
 
 def bounds(visit: Visit, tenants: Sequence[str], selected: int) -> Iterator[Check]:
     """Yield the checks for the number of tenants and the user's replay size limit."""
-    whose = f"All of {tenants[0]}" if len(tenants) == 1 else f"{len(tenants)} tenants"
+    whose = f"All deliveries belong to {tenants[0]}" if len(tenants) == 1 else f"{len(tenants)} tenants"
     yield (
         Check("yes", "ok", "One tenant", whose)
         if len(tenants) == 1
@@ -108,7 +106,7 @@ def bounds(visit: Visit, tenants: Sequence[str], selected: int) -> Iterator[Chec
     ceiling = visit.app.recovery.ceiling(visit.actor.role)
     if ceiling is not None:
         fine = selected <= ceiling.deliveries
-        text = f"{selected:,} of at most {ceiling.deliveries:,} deliveries, at {ceiling.rate} at most"
+        text = f"{selected:,} selected; your role allows {ceiling.deliveries:,} deliveries at up to {ceiling.rate}"
         yield Check(
             *(("yes", "ok") if fine else ("warn", "warn")), "Within your limits" if fine else "Over your limits", text
         )

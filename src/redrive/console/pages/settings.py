@@ -20,9 +20,11 @@ from redrive.webhooks.privileged_settings import may_set_all, permit_settings
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 from redrive.webhooks.url import parse_url
 
-_TIMES: Final = {"max_age": "Given up after", "base": "First wait", "cap": "Longest wait"}
+_TIMES: Final = {"max_age": "Max age", "base": "Initial backoff", "cap": "Max backoff"}
 _LIMITS: Final = ("rate", "concurrency")
-_AS_IT_IS: Final = "nothing was saved: this is how it is now, with what you have changed"
+_AS_IT_IS: Final = (
+    "nothing was saved. The form now shows the current values with your edits: review them and save again"
+)
 
 
 def _destination(visit: Visit) -> Destination:
@@ -43,7 +45,7 @@ def show(visit: Visit) -> Response:
     return visit.page(
         "settings.html",
         "destinations",
-        f"Settings of {visit.called(found.destination_id)}",
+        f"Settings for {visit.called(found.destination_id)}",
         found=found,
         name=visit.called(found.destination_id),
         origin=parse_url(found.settings.url).origin,
@@ -76,15 +78,15 @@ def limit(visit: Visit) -> Response:
     view = gate_at(visit, gate)
     permitted, shown = _permitted(view), {**_limits(view), **visit.seen}
     if shown.get("limits", permitted.digest) != permitted.digest:
-        raise Conflict("somebody has changed the limits meanwhile", hint=_AS_IT_IS)
+        raise Conflict("someone else changed the limits while you were editing", hint=_AS_IT_IS)
     given = {name: text.strip() for name in _LIMITS if (text := visit.form.get(name, "")).strip() != shown[name]}
     if not given:
-        raise InvalidInput("nothing is different", hint="change a limit first")
+        raise InvalidInput("no changes to save", hint="edit a limit first")
     changes: dict[str, Any] = {"rate": given["rate"] or None} if "rate" in given else {}
     if "concurrency" in given:
         text = given["concurrency"]
         if text and (not text.isdecimal() or len(text) > 9):
-            raise InvalidInput("a number of attempts is a whole number", param="concurrency")
+            raise InvalidInput("max concurrency must be a whole number", param="concurrency")
         changes["concurrency"] = int(text) if text else None
     visit.app.limits.set(gate, reason=reason, actor=visit.actor, seen=permitted, **changes)
     return visit.go(f"/destinations/{found.destination_id}")
@@ -111,10 +113,10 @@ def change(visit: Visit) -> Response:
     """Save the edited fields. Raises :class:`Conflict` after a concurrent edit."""
     found = _destination(visit)
     if visit.seen.get("edition") != found.settings.digest():
-        raise Conflict("somebody has changed it meanwhile", hint=_AS_IT_IS)
+        raise Conflict("someone else changed the settings while you were editing", hint=_AS_IT_IS)
     made = _read(found.settings, visit)
     if made == found.settings:
-        raise InvalidInput("nothing is different", hint="change something first")
+        raise InvalidInput("no changes to save", hint="edit a setting first")
     _save(visit, found, made)
     return visit.go(f"/destinations/{found.destination_id}")
 
@@ -141,11 +143,11 @@ def _read(settings: DestinationSettings, visit: Visit) -> DestinationSettings:
     if "max_attempts" in given:
         text = given["max_attempts"]
         if not text.isdecimal() or len(text) > 9:
-            raise InvalidInput("a number of attempts is a whole number", param="max_attempts")
+            raise InvalidInput("max attempts must be a whole number", param="max_attempts")
         policy["max_attempts"] = int(text)
     if "on_unknown" in given:
         if given["on_unknown"] not in set(OnUnknown):
-            raise InvalidInput(f"it is one of: {', '.join(OnUnknown)}", param="on_unknown")
+            raise InvalidInput(f"on_unknown must be one of: {', '.join(OnUnknown)}", param="on_unknown")
         policy["on_unknown"] = OnUnknown(given["on_unknown"])
     if policy:
         changes["policy"] = _policy(settings.policy, policy)

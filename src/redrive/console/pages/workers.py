@@ -12,12 +12,12 @@ from redrive.insight.overview import Overview
 from redrive.insight.why import Insight
 from redrive.ledger.stats.fleet import ListedWorker
 
-RUNNING, SILENT, GONE = Sign("run", "run", "running"), Sign("warn", "warn", "silent"), Sign("dead", "bad", "gone")
+RUNNING, SILENT, GONE = Sign("run", "run", "running"), Sign("warn", "warn", "unresponsive"), Sign("dead", "bad", "lost")
 
 
 def listed(visit: Visit) -> Response:
     """List the workers that have not shut down cleanly."""
-    permit(visit.actor, Role.VIEWER, "look at workers, which do the work", None)
+    permit(visit.actor, Role.VIEWER, "view workers", None)
     found, now = visit.app.operations.workers(), visit.now
     figures = Insight(visit.app.ledger).figures()
     well = [one for one in found if not one.silent]
@@ -25,20 +25,22 @@ def listed(visit: Visit) -> Response:
     times = [(one.next_at, one.name) for one in visit.app.schedules.list() if one.paused_at is None]
     lost = next((one for one in found if one.silent), None)
     if not found:
-        headline = Headline("dead", "bad", "No worker is running", "Nothing is delivered until one is started.")
+        headline = Headline(
+            "dead", "bad", "No worker is running", "Nothing will be delivered until you start a worker."
+        )
     elif lost is not None:
         seen = f"one on {lost.host} was last seen {ago(lost.seen_at, now)}"
-        title = f"{len(well)} of {len(found)} workers {'is' if len(well) == 1 else 'are'} well; {seen}"
+        title = f"{len(well)} of {len(found)} workers {'is' if len(well) == 1 else 'are'} healthy; {seen}"
         if not well:
-            title = f"No worker is well; {seen}"
-        lead = "What it held is recorded as unknown once its leases have run out, and goes to others."
+            title = f"No worker is healthy; {seen}"
+        lead = "When its leases expire, its attempts are recorded as unknown and other workers take over."
         headline = Headline("warn", "warn", title, lead)
     elif unserved:
         title = f"No running worker executes {', '.join(unserved[:5])}"
-        headline = Headline("warn", "warn", title, "What was accepted for it waits for one that does.")
+        headline = Headline("warn", "warn", title, "Deliveries will wait until a worker with their handler starts.")
     else:
         title = f"{plural(len(found), 'worker')} {'is' if len(found) == 1 else 'are'} running"
-        headline = Headline("ok", "off", title, "Each was seen within the last 90 seconds.")
+        headline = Headline("ok", "off", title, "Every worker sent a heartbeat in the last 90 seconds.")
     return visit.page(
         "workers.html",
         "workers",

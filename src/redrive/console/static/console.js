@@ -1,4 +1,4 @@
-// Keys, and what is new every few seconds. Every page works without this file.
+// Keyboard shortcuts and automatic refresh. Every page works without this file.
 (() => {
   "use strict";
   const TICK_MS = 1000;
@@ -6,23 +6,23 @@
   let leaving = false;
   addEventListener("beforeunload", () => { leaving = true; });
 
-  let typed = false; // somebody has begun to fill something in
+  let typed = false; // the user has started to fill in a form
   document.querySelector("main").addEventListener("input", () => { typed = true; });
 
-  const late = () => document.querySelector("[aria-busy=true]") !== null;
+  const pending = () => document.querySelector("[aria-busy=true]") !== null;
   const busy = () => typed || document.activeElement !== null && document.activeElement !== document.body;
 
   const refresh = async () => {
     const live = document.querySelectorAll("[data-live]");
     if (document.hidden || live.length === 0) return;
-    // Not location.href: behind an answer to a form that is the form's, and whatever is done there would be done again.
+    // After a rejected POST, location.href is the form's action URL, so use the Refresh link instead.
     const here = document.querySelector("a[data-key=r]").href;
-    const answer = await fetch(here);
-    if (!answer.ok && !late()) return;
-    const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
+    const response = await fetch(here);
+    if (!response.ok && !pending()) return;
+    const fresh = new DOMParser().parseFromString(await response.text(), "text/html");
     if (fresh.body.dataset.state !== document.body.dataset.state) {
-      // Another page by now; never under somebody's hands, nor before they have read why a form was refused.
-      if (!busy() && !leaving && (late() || !("posted" in document.body.dataset))) location.replace(here);
+      // The page state changed. Reload, unless the user is interacting with the page or a form error is displayed.
+      if (!busy() && !leaving && (pending() || !("posted" in document.body.dataset))) location.replace(here);
       return;
     }
     for (const old of live) {
@@ -31,14 +31,14 @@
     }
   };
 
-  let asking = false; // a slow page is waited for, not asked for again
+  let fetching = false; // prevents overlapping requests
   let waited = 0;
   setInterval(async () => {
     waited += TICK_MS;
-    if (asking || waited < (late() ? TICK_MS : EVERY_MS)) return; // what is late may come at any moment
-    [asking, waited] = [true, 0];
+    if (fetching || waited < (pending() ? TICK_MS : EVERY_MS)) return; // poll faster during a background task
+    [fetching, waited] = [true, 0];
     await refresh().catch(() => {});
-    asking = false;
+    fetching = false;
   }, TICK_MS);
 
   document.addEventListener("keydown", (event) => {
