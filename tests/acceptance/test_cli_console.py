@@ -32,7 +32,7 @@ def test_up_serves_the_console_and_tells_a_link(folder: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:  # somebody has the usual address: another one is told
         setting = f"127.0.0.1:{taken.getsockname()[1]}"
         refused = call("up", "--console", setting, cwd=folder)
-        assert (refused.code, "the console cannot be served at" in refused.err) == (2, True)
+        assert (refused.code, "cannot listen on" in refused.err) == (2, True)
     process = spawn("up", cwd=folder)
     try:
         (link,) = re.findall(r"http://127\.0\.0\.1:\d+/sign-in/\S+", said(process, "console: "))

@@ -65,7 +65,7 @@ def test_why_is_one_sentence_and_the_same_in_fields(ledger: str, tmp_path: Path)
     ran = ok("why", delivery)
     assert ran.out.splitlines()[0] == "no worker is running; start one with redrive up"
     assert re.fullmatch(
-        r"also: not due before \S+ \S+Z \(in 4[45] min\), the time that it was given \(attempt 1 of 24\)",
+        r"also: scheduled for \S+ \S+Z \(in 4[45] min\) \(attempt 1 of 24\)",
         ran.out.splitlines()[1],
     )
     shown = ok("why", delivery, "-o", "json").json
@@ -76,8 +76,8 @@ def test_why_is_one_sentence_and_the_same_in_fields(ledger: str, tmp_path: Path)
     with Redrive(ledger) as app:
         worker(app, 5)
     told = ok("why", "acme").out.splitlines()[0]
-    assert told.startswith(f"nothing is due: the first, {delivery}, is not due before ")
-    assert told.endswith("; 1 waiting for their time for tenant acme")
+    assert told.startswith(f"nothing is due: the first, {delivery}, is scheduled for ")
+    assert told.endswith("; 1 scheduled for tenant acme")
 
 
 def test_a_limit_that_was_just_used_up_is_the_answer(ledger: str, tmp_path: Path) -> None:
@@ -88,7 +88,7 @@ def test_a_limit_that_was_just_used_up_is_the_answer(ledger: str, tmp_path: Path
     waits = enqueue("b", "--tenant", "acme")
     with Redrive(ledger) as app:
         worker(app, 5)
-    said = r"waiting for tenant acme's limit of 1/h, next token in (59 min|1 h)"
+    said = r"waiting for tenant acme's rate limit of 1/h, next token in (59 min|1 h)"
     for target in ((waits,), ("acme",), ("--tenant", "acme")):
         told = ok("why", *target)
         assert re.match(said, told.out), (target, told.out)
@@ -137,16 +137,16 @@ def test_status_tells_what_a_receiver_has_closed(ledger: str) -> None:
         until = time.time_ns() // 1000 + MINUTE
         app.ledger.transact_sync(lambda tx, now: gates.block(tx, now, gate, until, "http_429"))
     first, *facts = ok("status").out.splitlines()
-    assert first.startswith("partly stopped: destination orders asked everybody to wait until "), first
+    assert first.startswith("partly stopped: destination orders is rate limiting us until "), first
     assert first.endswith("(http_429) | redrive why --destination orders"), first
-    assert any(re.match("closed +destination orders asked everybody to wait until ", line) for line in facts), facts
+    assert any(re.match("closed +destination orders is rate limiting us until ", line) for line in facts), facts
     shown = ok("status", "-o", "json").json
     assert [(one["name"], one["blocked_why"]) for one in shown["closed"]] == [(destination, "http_429")]
     assert shown["closed_total"] == 1
     assert timeless(shown["explanation"]) == timeless(first)
     assert ok(*first.partition("| redrive ")[2].split()).code == 0, "what it says to do can be done"
     told = ok("destination", "show", "orders", "--tenant", "acme").out
-    assert re.search(r"^closed +destination orders asked everybody to wait until ", told, re.M), told
+    assert re.search(r"^closed +destination orders is rate limiting us until ", told, re.M), told
     assert f"; what it waits for: redrive why {waits}" in ok("delivery", "timeline", waits).out.replace("\n", " ")
 
 
@@ -163,8 +163,8 @@ def test_a_pause_is_told_where_no_worker_is_live_too(ledger: str) -> None:
 def test_what_cannot_be_told_apart_or_found_is_an_error_that_says_what_to_do(ledger: str) -> None:
     enqueue("a", "--tenant", "x", "--destination", "x")
     failed = run("why", "x", "-o", "json")
-    assert (failed.code, failed.error["message"]) == (2, "'x' is a destination and a tenant")
-    assert failed.error["hint"] == "give --destination x or --tenant x"
+    assert (failed.code, failed.error["param"], "both" in failed.error["message"]) == (2, "target", True)
+    assert failed.error["hint"] == "use --destination x or --tenant x"
     assert ok("why", "--destination", "x", "-o", "json").json["kind"] == "destination"
     for wrong in (("nobody",), ("dlv_00000000000000000000000000",), ("dlv_short",), ("x", "--handler", "work")):
         failed = run("why", *wrong)
@@ -204,11 +204,12 @@ def test_status_and_why_tell_a_load_above_the_ceiling_with_its_remedies(ledger: 
         # Five at once would be enough; one at once, a minute each, is not.
         worker(app, 5, report=WorkerReport((), (), claims=1, attempts=1, busy_us=MINUTE))
     first, *facts = ok("status").out.splitlines()
-    told = "overloaded: 2.4/min arrive for handler work, 1/min can start (1 at once, 1 min each); 12 wait"
+    told = "overloaded: 2.4/min arrive for handler work, capacity is 1/min (max concurrency 1, 1 min per attempt);"
+        " the backlog of 12"
     assert first.startswith(told), first
     commands = re.findall(r"\(redrive (.+?)\)", first)
     assert commands == ["limit set --handler work --max-waiting 12", "limit set --handler work --concurrency 3"]
-    assert "wait longer" in first
+    assert "max_age" in first
     assert any(line.startswith("overloaded") and "for handler work" in line for line in facts), facts
     shown: dict[str, Any] = ok("status", "-o", "json").json
     assert [(item["kind"], item["drain_us"]) for item in shown["overloads"]] == [("handler", None)]

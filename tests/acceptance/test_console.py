@@ -95,49 +95,48 @@ def test_the_whole_recovery_from_the_matrix_to_the_report(here: Night) -> None:
     ops, boss = here.browser("ops", Role.OPERATOR), here.browser("boss", Role.APPROVER)
 
     home = ops.get("/").text
-    assert "Since 08:01 UTC accounting has refused every request" in words(home)
-    assert "It answered 401: it refuses our credential." in words(home)
-    assert "May I replay? Yes, what is dead: no attempt took effect" in words(home)
-    assert "so look at the receiver’s side: its key, its secret" in words(home)
+    assert "accounting has been rejected since 08:01 UTC" in words(home)
+    assert "401: it rejects our credentials" in words(home)
+    assert "Safe to replay? Yes, after the fix" in words(home)
+    assert "Check the receiver’s credentials" in words(home)
     destination = press(ops, home, "Pause accounting")
-    assert "Paused since 08:01 UTC, until somebody resumes it" in words(destination)
+    assert "Paused since 08:01 UTC, until resumed" in words(destination)
     assert "is paused by" not in words(destination), "the page itself says so"
-    assert "Since 08:01 UTC accounting is paused, and 25 deliveries to it are dead" in text(ops, "/")
-    held = ops.get(link(destination, "Plan a redrive")).text
-    assert "Next step: mend accounting, and test it" in words(held)
-    assert "25 dead deliveries can go to accounting again, once nothing there is paused" in words(held)
+    assert "accounting has been paused since 08:01 UTC and has 25 dead letters" in text(ops, "/")
+    held = ops.get(link(destination, "Plan a replay")).text
+    assert "Next step: fix and test accounting" in words(held)
+    assert "25 dead letters can be replayed to accounting after you resume" in words(held)
     assert "accounting credential_refused 25 · 25 ·" in words(held), "what would come back is looked at before"
-    why = "a plan's first deliveries show whether it works, and none goes out now"
-    assert why in words(held)
+    assert "canary batch cannot be sent" in words(held)
     pacing = {"rate": "1", "canary": "0", "halt": "5", "attempts": "1"}
     refused = ops.post("/redrives", data={"reason": "from a page of before", **pacing})
-    assert (refused.status_code, f"25 paused. Resume it first: {why}" in words(refused.text)) == (422, True)
+    assert (refused.status_code, "25 paused. Resume" in words(refused.text)) == (422, True)
     destination = ops.get(link(held, "Go to accounting")).text
     press(ops, destination, "Resume accounting", reason="the new secret works")
 
     dead = ops.get(link(home, "25")).text  # the matrix's cell
     assert words(dead).count("credential_refused") >= 25
-    plan = ops.get(link(dead, "Plan a redrive of the 25 dead")).text
-    assert "25 dead deliveries can go to accounting again" in words(plan)
-    asked = press(ops, plan, "Freeze 25 and ask for approval", reason="new secret", canary="5")
-    assert "You asked for it, so somebody else has to approve it." in words(asked)
+    plan = ops.get(link(dead, "Plan a replay (25 dead)")).text
+    assert "25 dead letters can be replayed to accounting" in words(plan)
+    asked = press(ops, plan, "Request approval to replay 25", reason="new secret", canary="5")
+    assert "someone else must approve" in words(asked)
 
     waiting = boss.get(link(boss.get("/redrives").text, "accounting, 25")).text
-    action, filled = form(waiting, "Approve and release")
+    action, filled = form(waiting, "Approve and start")
     wrong = boss.post(action, data=filled | {"name": "bank", "reason": "checked", "decision": "approve"})
     assert wrong.status_code == 422
-    assert "To approve it, type accounting" in words(wrong.text)
+    assert "type accounting" in words(wrong.text)
     assert 'value="checked"' in wrong.text, "what was filled in stays"
-    running = press(boss, waiting, "Approve and release", name="accounting", reason="checked", decision="approve")
-    assert "0 went out, 0 failed again" in words(running)
+    running = press(boss, waiting, "Approve and start", name="accounting", reason="checked", decision="approve")
+    assert "0 sent, 0 failed again" in words(running)
 
     here.app.releases.step(here.app.plans.list()[0].id)
-    assert "A redrive is going out to accounting: 1 of 25 at 10/s." in text(ops, "/audit")
+    assert "accounting is running: 1 of 25 at 10/s." in text(ops, "/audit")
     here.work({"accounting": INVALID})
     halted = press(ops, ops.get("/").text, "Halt")
     assert "Halted by you at" in words(halted)
-    assert "24 have not gone out" in words(halted)
-    assert "Went out, every 10 s" in words(halted)
+    assert "24 not sent" in words(halted)
+    assert "Sent per 10 s" in words(halted)
     press(ops, halted, "Resume", reason="that one was odd", rate="5")
     here.release({"accounting": OK})
     report = ops.get(link(ops.get("/redrives").text, "accounting, 25")).text
@@ -154,12 +153,12 @@ def test_jobs_that_fail_name_their_handler_and_what_it_raised(here: Night) -> No
     here.work(RAISED)
     ops = here.browser()
     home = ops.get("/").text
-    assert "every job has failed" in words(home)
-    assert "Next step: mend job" in words(home)
-    assert "Not before you have asked where they act" in words(home)
-    held = ops.get(link(home, "plan a redrive")).text
-    assert "Next step: find out what they did" in words(held)
-    assert "6 dead deliveries can go to jobs again" in words(ops.get(link(held, "Include the 6")).text)
+    assert "Every job has failed" in words(home)
+    assert "Next step: fix job" in words(home)
+    assert "Check for side effects first" in words(home)
+    held = ops.get(link(home, "plan a replay")).text
+    assert "Next step: check for side effects" in words(held)
+    assert "6 dead letters can be replayed to jobs" in words(ops.get(link(held, "Include the 6")).text)
 
 
 @pytest.mark.promise("console-says-why")
@@ -174,26 +173,26 @@ def test_the_first_page_says_what_is_in_the_way_of_work_that_has_waited_for_long
     people = here.browser(), here.browser("their own", Role.OPERATOR, ["acme"])
     for person in people:
         page = text(person, "/")
-        assert "Since 08:00 UTC tenant acme is paused By ada until somebody resumes it: moving." in page
-        assert "redrive resume --tenant acme --reason over" in page
+        assert "Tenant acme has been paused since 08:00 UTC Paused by ada until resumed: moving." in page
+        assert "redrive resume --tenant acme --reason" in page
     here.desk.pass_time(10 * 60 * SECOND)
     for person in people:
         page = person.get("/").text
         assert "1 delivery is due, the oldest for 10 min Tenant acme paused by ada since 08:00:00" in words(page)
         assert "acme is paused by" not in words(page), "the page itself says so"
-        assert link(page, "Look at the oldest").startswith(f"/deliveries/{waits}")
+        assert link(page, "View the oldest").startswith(f"/deliveries/{waits}")
     press(people[1], page, "Resume acme", reason="moved")
     told = [text(person, "/") for person in people]
-    assert "Due since 08:00:00 (10 min ago) and the first in line of tenant acme" in told[0]
-    assert "Its turn has not come yet." in told[1], "what others do is not theirs to know"
+    assert "Due since 08:00:00 (10 min ago) and first in the queue of tenant acme" in told[0]
+    assert "is still queued." in told[1], "what others do is not theirs to know"
     here.destination("bank")
     here.app.operations.pausing.pause(Gate(GateKind.DESTINATION, here.ids["bank"]), reason="moving", actor="ada")
     here.publish()
     page = text(people[0], "/")
-    assert "1 delivery waits: since 08:10 UTC bank is paused" in page
-    assert "Everything else goes on" not in page
+    assert "1 delivery is waiting: bank has been paused since 08:10 UTC" in page
+    assert "not affected" not in page
     here.work()
-    assert "Everything else goes on" in text(people[0], "/")
+    assert "not affected" in text(people[0], "/")
 
 
 @pytest.mark.promise("console-says-why")
@@ -206,15 +205,15 @@ def test_what_died_before_the_last_hours_is_neither_forgotten_nor_left_behind(he
     here.desk.pass_time(5 * HOUR)
     ops = here.browser()
     home = ops.get("/").text
-    assert "There is nothing to do" not in words(home)
-    assert "When you have time: 6 dead letters" in words(home)
-    assert "Dead letters open 6 none new in the last 3 h" in words(home)
-    assert text(ops, link(home, "Go through them")).count("http_4xx") >= 6
+    assert "No action needed" not in words(home)
+    assert "To review: 6 dead letters" in words(home)
+    assert "Open dead letters 6 none new in the last 3 h" in words(home)
+    assert text(ops, link(home, "View dead letters")).count("http_4xx") >= 6
     here.publish(5)
     here.work(INVALID)
     home = ops.get("/").text
-    assert "Died lately 5 deliveries" in words(home)
-    assert "11 dead deliveries can go to bank again" in text(ops, link(home, "Plan a redrive"))
+    assert "Recent dead letters 5 deliveries" in words(home)
+    assert "11 dead letters can be replayed to bank" in text(ops, link(home, "Plan a replay"))
 
 
 def test_a_viewer_is_told_whom_to_tell(here: Night) -> None:
@@ -222,10 +221,10 @@ def test_a_viewer_is_told_whom_to_tell(here: Night) -> None:
     here.publish(6)
     here.work(UNAUTHORISED)
     page = text(here.browser("eve", Role.VIEWER), "/")
-    assert "portal has refused every request" in page
-    assert "Next step: tell an operator" in page
-    assert "There is nothing to do" not in page
-    assert "--reason 'answered 401 since 08:00 UTC' --tenant acme" in page, "other tenants may have a portal too"
+    assert "portal has been rejected" in page
+    assert "Next step: contact an operator" in page
+    assert "No action needed" not in page
+    assert "--reason 'returned 401 since 08:00 UTC' --tenant acme" in page, "other tenants may have a portal too"
 
 
 def test_what_was_not_counted_is_not_called_none(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -235,10 +234,10 @@ def test_what_was_not_counted_is_not_called_none(here: Night, monkeypatch: pytes
     monkeypatch.setattr("redrive.insight.overview._DOUBTED", 5)
     ops = here.browser()
     page = ops.get("/").text
-    assert "Too many died to count those in doubt" in words(page)
+    assert "Too many dead letters to check" in words(page)
     assert words(page).count("not counted") == 2, "of the destination, and in all"
-    assert text(ops, link(page, "not counted")).count("in doubt") > 6
-    assert "those in doubt are not counted" in text(ops, f"/destinations/{here.ids['portal']}")
+    assert text(ops, link(page, "not counted")).count("unknown outcome") == 6
+    assert "unknown outcomes not counted" in text(ops, f"/destinations/{here.ids['portal']}")
 
 
 def test_what_may_wait_behind_all_that_was_looked_at_is_not_said_to_be_nothing(
@@ -252,9 +251,9 @@ def test_what_may_wait_behind_all_that_was_looked_at_is_not_said_to_be_nothing(
     here.app.operations.pausing.pause(Gate(GateKind.DESTINATION, "far"), reason="moving", actor="ann")
     ops = here.browser()
     page = text(ops, "/destinations/far")
-    assert "What waits for it was not counted." in page
-    assert "Nothing waits for it" not in page
-    assert "portal acme works · 6+ not counted" in text(ops, "/destinations")
+    assert "Waiting deliveries were not counted" in page
+    assert "No deliveries are waiting" not in page
+    assert "portal acme healthy · 6+ not counted" in text(ops, "/destinations")
 
 
 def test_what_died_though_it_took_effect_is_told_apart_from_what_had_none(here: Night) -> None:
@@ -268,8 +267,8 @@ def test_what_died_though_it_took_effect_is_told_apart_from_what_had_none(here: 
         here.desk.change(late, seq, here.desk.now)
     ops = here.browser()
     assert (
-        "May I replay? Yes, 3 of the dead: they had no effect. Not before you have asked bank: the 1 in doubt . "
-        "No: 2 took effect, which was reported too late to count" in text(ops, "/")
+        "Yes for 3 that had no effect. Check with bank first: 1 with an unknown outcome . "
+        "No for 2 that took effect" in text(ops, "/")
     )
 
 
@@ -281,10 +280,10 @@ def test_what_did_not_go_out_leads_to_a_new_plan_of_it(here: Night) -> None:
     here.desk.pass_time(3 * HOUR)
     ops = here.browser()
     page = ops.get(f"/redrives/{plan.id}").text
-    assert "Next step: plan a redrive of the 4" in words(page)
-    assert "There is nothing left to do" not in words(page)
-    again = text(ops, link(page, "Plan a redrive"))
-    assert "4 dead deliveries can go to bank again" in again
+    assert "replay of the remaining 4" in words(page)
+    assert "No action needed" not in words(page)
+    again = text(ops, link(page, "Plan a replay"))
+    assert "4 dead letters can be replayed to bank" in again
     assert "--since 1970" in again, "by the same choice"
 
 
@@ -302,11 +301,11 @@ def test_a_new_plan_is_linked_where_its_address_says_the_same_choice_and_only_th
     )
     here.desk.pass_time(3 * HOUR)
     ops = here.browser()
-    again = link(ops.get(f"/redrives/{settled.id}").text, "Plan a redrive")
+    again = link(ops.get(f"/redrives/{settled.id}").text, "Plan a replay")
     assert again.endswith(f"/redrives/new?delivery={one}"), "that the receiver was asked, somebody says anew"
     for plan in (named, narrow):
         page = ops.get(f"/redrives/{plan.id}").text
-        assert "Next step: plan a redrive of the 2" in words(page)
+        assert "replay of the remaining 2" in words(page)
         assert "/redrives/new" not in page, "it would be a plan of all that is dead"
         assert link(page, "Download as CSV") == f"/redrives/{plan.id}.csv"
 
@@ -320,8 +319,8 @@ def test_what_was_skipped_since_it_is_dead_no_more_is_not_left_to_do(here: Night
     here.app.releases.start(plan.id)
     here.release()
     page = text(here.browser(), f"/redrives/{plan.id}")
-    assert "There is nothing left to do" in page
-    assert "it was closed meanwhile" in page
+    assert "No action needed" in page
+    assert "skipped discarded" in page
 
 
 def test_whoever_may_have_asked_is_not_told_to_approve_and_any_name_can_be_typed(here: Night) -> None:
@@ -331,11 +330,11 @@ def test_whoever_may_have_asked_is_not_told_to_approve_and_any_name_can_be_typed
     here.work(INVALID)
     plan = here.app.plans.create(Selection(), reason="mended", actor="ann@laptop")
     asked = text(here.browser("Ann@bastion", Role.APPROVER), f"/redrives/{plan.id}")
-    assert "You asked for it, so somebody else has to approve it." in asked
-    assert "Needed: an approver who is not ann@laptop" in asked
+    assert "someone else must approve" in asked
+    assert "approver other than ann@laptop" in asked
     boss = here.browser("boss", Role.APPROVER)
     page = boss.get(f"/redrives/{plan.id}").text
-    press(boss, page, "Approve and release", name="bank of tenant Acme, Inc", reason="fine", decision="approve")
+    press(boss, page, "Approve and start", name="bank of tenant Acme, Inc", reason="fine", decision="approve")
     assert here.app.plans.show(plan.id).approver == "boss"
 
 
@@ -348,8 +347,8 @@ def test_what_was_closed_is_not_offered_again_whatever_is_reported_later(here: N
         late = "INSERT INTO @transition (seq, at, kind, generation, fence) VALUES (1, ?, 'evidence_retryable', 0, ?)"
         here.desk.change(late, here.desk.now, fence)
     page = text(here.browser(), f"/deliveries/{one}")
-    assert "It was closed: nothing brings it back." in page
-    assert "Plan a redrive of it" not in page
+    assert "was discarded and cannot be replayed" in page
+    assert "Plan a replay" not in page
 
 
 def test_a_few_go_out_at_one_press(here: Night) -> None:
@@ -358,17 +357,17 @@ def test_a_few_go_out_at_one_press(here: Night) -> None:
     here.work(INVALID)
     ops = here.browser("ops", Role.OPERATOR)
     plan = ops.get("/redrives/new?since=3h").text
-    empty = ops.post(*form(plan, "Send 3 again")[:1], data=form(plan, "Send 3 again")[1] | {"reason": " "})
+    empty = ops.post(*form(plan, "Replay 3")[:1], data=form(plan, "Replay 3")[1] | {"reason": " "})
     assert (empty.status_code, "A reason is required" in words(empty.text)) == (422, True)
     field = re.search(r'<input id="reason".*?</div>', empty.text, re.DOTALL)
     assert field is not None
     assert 'id="wrong"' in field[0], "an error stands below its field"
-    running = press(ops, plan, "Send 3 again", reason="a corrected table")
-    assert "going out to portal" in words(running)
+    running = press(ops, plan, "Replay 3", reason="a corrected table")
+    assert "to portal is running" in words(running)
     here.release()
     report = text(ops, "/redrives/" + here.app.plans.list()[0].id)
     assert "Done: 3 of 3 were delivered From" in report
-    assert "Everything that went out was delivered." in report
+    assert "No action needed" in report
 
 
 def test_a_refused_form_keeps_what_was_filled_in_and_stands_on_its_own_page(here: Night) -> None:
@@ -393,14 +392,14 @@ def test_a_refused_form_keeps_what_was_filled_in_and_stands_on_its_own_page(here
     leads_on(page, f"/destinations/{identifier}")
 
     page = ops.get(f"/redrives/new?destination={identifier}").text
-    page = refused(page, "Send 3 again", 403, rate="900", reason="a corrected table")
+    page = refused(page, "Replay 3", 403, rate="900", reason="a corrected table")
     assert "An operator may go as fast as" in words(page)
     assert 'value="900"' in page
     assert 'value="a corrected table"' in page
     leads_on(page, f"/redrives/new?destination={identifier}&until=")
     (entry,) = here.app.audit.list(limit=1).items
-    assert entry.did == "was refused: plan a redrive"
-    assert "going out to portal" in words(press(ops, page, "Send 3 again", rate="9"))
+    assert entry.did == "was refused: plan a replay"
+    assert "to portal is running" in words(press(ops, page, "Replay 3", rate="9"))
 
 
 def test_what_failed_again_in_a_redrive_is_looked_at_by_itself(here: Night) -> None:
@@ -414,13 +413,13 @@ def test_what_failed_again_in_a_redrive_is_looked_at_by_itself(here: Night) -> N
     here.work(INVALID)
     ops = here.browser("ops", Role.OPERATOR)
     report = ops.get(f"/redrives/{plan.id}").text
-    assert "Next step: look at the 1" in words(report)
-    for name in ("Look at them", "1"):
+    assert "Next step: review 1 failure" in words(report)
+    for name in ("View failures", "1"):
         page = ops.get(link(report, name)).text
         assert set(re.findall(r"/deliveries/(dlv_\w+)", page)) == {odd}
-    plan_page = ops.get(link(page, "Plan a redrive of the 1 dead")).text
+    plan_page = ops.get(link(page, "Plan a replay (1 dead)")).text
     assert f"--redrive {plan.id}" in words(plan_page), "the same on the command line"
-    assert "Send 1 again" in words(plan_page)
+    assert "Replay 1" in words(plan_page)
 
 
 def test_whoever_has_mended_and_tested_a_destination_is_not_told_to_pause_it(here: Night) -> None:
@@ -431,15 +430,15 @@ def test_whoever_has_mended_and_tested_a_destination_is_not_told_to_pause_it(her
     opened = (int(GateKind.DESTINATION), bank, 1, here.desk.now, here.desk.now + 30 * SECOND, 1)
     here.desk.change(f"INSERT INTO @gate ({columns}) VALUES (?, ?, ?, ?, ?, ?)", *opened)
     ops = here.browser()
-    assert "One delivery tries it again in 30 s" in text(ops, f"/destinations/{bank}")
+    assert "trial delivery will be sent in 30 s" in text(ops, f"/destinations/{bank}")
     here.desk.pass_time(HOUR)
     left = text(ops, f"/destinations/{bank}")
-    assert "The next delivery tries it again" in left
+    assert "next delivery will be sent as a trial" in left
     assert "Next step: pause bank" in left
     here.tested("bank", "ops@example.com")
     mended = text(ops, f"/destinations/{bank}")
-    assert "It works again: the test at" in mended
-    assert "Next step: bring back what is dead" in mended
+    assert "Recovered: the test at" in mended
+    assert "Next step: replay" in mended
     assert "Next step: pause" not in mended + text(ops, "/")
 
 
@@ -486,7 +485,7 @@ def arrived(client: TestClient, page: str) -> str:
     while 'aria-busy="true"' in page:
         assert time.monotonic() < end, words(page)
         time.sleep(0.02)
-        page = client.get(link(page, "See whether it is there")).text
+        page = client.get(link(page, "Refresh")).text
     return page
 
 
@@ -503,15 +502,15 @@ def test_of_very_many_each_is_looked_at_beside_the_page_and_once(here: Night, mo
         assert "3 dead letters match" in words(page)
         assert "portal http_4xx 3" in words(page)
     assert slowly.begun == 1
-    assert "Send" not in words(page)
+    assert "Replay 3" not in words(page)
     slowly.go.set()
     plan = arrived(ops, page)
-    assert "Send 3 again" in words(plan)
-    assert "Each was looked at at" in words(plan)
-    action, filled = form(plan, "Send 3 again")
+    assert "Replay 3" in words(plan)
+    assert "Checked at" in words(plan)
+    action, filled = form(plan, "Replay 3")
     refused = ops.post(action, data=filled | {"reason": "a corrected table", "rate": "x"})
     assert (refused.status_code, "a corrected table" in refused.text) == (422, True)
-    assert "Send 3 again" in words(refused.text)
+    assert "Replay 3" in words(refused.text)
     assert slowly.begun == 1, "what was seen is shown again"
     ops.get("/redrives/new?since=3h")
     assert slowly.begun == 2, "who asks again is told how it is now"
@@ -528,15 +527,15 @@ def test_a_plan_of_very_many_is_made_beside_the_page_and_once(here: Night, monke
     plan = arrived(ops, ops.get("/redrives/new?since=3h").text)
     slowly.go.clear()
     for _ in range(2):
-        page = press(ops, plan, "Send 3 again", reason="a corrected table")
-        assert "Your plan of 3 is being made" in words(page)
-    assert "Your plan" not in text(beside(ops, here.token("ann")), link(page, "See whether it is there"), 404)
-    other = press(ops, plan, "Send 3 again", reason="something else")
+        page = press(ops, plan, "Replay 3", reason="a corrected table")
+        assert "Creating a plan for 3" in words(page)
+    assert "Creating a plan" not in text(beside(ops, here.token("ann")), link(page, "Refresh"), 404)
+    other = press(ops, plan, "Replay 3", reason="something else")
     slowly.go.set()
-    assert "going out" in words(arrived(ops, page))
-    late = ops.get(link(other, "See whether it is there"))
+    assert "to portal is running" in words(arrived(ops, page))
+    late = ops.get(link(other, "Refresh"))
     while 'aria-busy="true"' in late.text:
-        late = ops.get(link(other, "See whether it is there"))
+        late = ops.get(link(other, "Refresh"))
     assert late.status_code == 422
     assert "Nothing would come back" in words(late.text)
     assert "something else" in late.text, "what was filled in stays"
@@ -552,8 +551,8 @@ def test_a_plan_is_made_while_others_look_at_very_many(here: Night, monkeypatch:
     ops = here.browser()
     plan = arrived(ops, ops.get("/redrives/new").text)
     for since in ("1h", "2h", "3h"):
-        assert "3 dead letters are looked through" in text(ops, f"/redrives/new?doubt=0&since={since}")
-    assert "going out" in words(arrived(ops, press(ops, plan, "Send 3 again", reason="a corrected table")))
+        assert "3 dead letters to check" in text(ops, f"/redrives/new?doubt=0&since={since}")
+    assert "to portal is running" in words(arrived(ops, press(ops, plan, "Replay 3", reason="a corrected table")))
     slowly.go.set()
 
 
@@ -569,18 +568,20 @@ def test_a_look_at_very_many_that_was_lost_is_told_until_somebody_tries_again(
     lost = arrived(ops, ops.get("/redrives/new?since=3h").text)
     assert "The connection was lost" in words(lost)
     found = arrived(ops, ops.get(link(lost, "Try again")).text)
-    assert "12 dead deliveries can go to portal again" in words(found)
+    assert "12 dead letters can be replayed to portal" in words(found)
     lose_one(monkeypatch, "look")
-    action, filled = form(found, "Freeze 12")
+    action, filled = form(found, "Request approval to replay 12")
     lost = arrived(ops, ops.post(action, data=filled | {"reason": "a corrected table"}).text)
     assert "The connection was lost" in words(lost)
-    assert "awaits approval" in words(arrived(ops, press(ops, lost, "Freeze 12"))), "with what was filled in"
+    assert "awaiting approval" in words(arrived(ops, press(ops, lost, "Request approval to replay 12"))), (
+        "with what was filled in"
+    )
     (plan,) = here.app.plans.list()
     lose_one(monkeypatch, "diff")
-    lost = arrived(ops, ops.get(link(ops.get(f"/redrives/{plan.id}").text, "See what has changed")).text)
+    lost = arrived(ops, ops.get(link(ops.get(f"/redrives/{plan.id}").text, "Check for changes")).text)
     assert "The connection was lost" in words(lost)
     assert "The connection was lost" in text(ops, link(lost, "Refresh")), "and nothing is begun by itself"
-    assert "Nothing has changed" in words(arrived(ops, ops.get(link(lost, "Look again")).text))
+    assert "Nothing has changed" in words(arrived(ops, ops.get(link(lost, "Check again")).text))
 
 
 def test_a_few_that_are_sent_twice_are_one_plan(here: Night) -> None:
@@ -589,8 +590,8 @@ def test_a_few_that_are_sent_twice_are_one_plan(here: Night) -> None:
     here.work(INVALID)
     ops = here.browser()
     plan = ops.get("/redrives/new").text
-    pages = [press(ops, plan, "Send 3 again", reason="a corrected table") for _ in range(2)]
-    assert all("going out" in words(page) for page in pages)
+    pages = [press(ops, plan, "Replay 3", reason="a corrected table") for _ in range(2)]
+    assert all("to portal is running" in words(page) for page in pages)
     assert len(here.app.plans.list()) == 1
 
 
@@ -603,8 +604,8 @@ def test_what_would_be_refused_is_not_offered(here: Night) -> None:
     ops = here.browser("ops", Role.OPERATOR)
     plan = ops.get("/redrives/new").text
     assert "Next step: choose one tenant" in words(plan)
-    assert "Send 1 again" in words(ops.get(link(plan, "zoe")).text)
-    assert "Send 3 again" in text(here.browser(), "/redrives/new")
+    assert "Replay 1" in words(ops.get(link(plan, "zoe")).text)
+    assert "Replay 3" in text(here.browser(), "/redrives/new")
     page = f"http://testserver/destinations/{here.ids['portal']}/settings"
     denied = ops.post(f"{page[:-9]}/secret", data={"secret": "env:X", "reason": "x"}, headers={"referer": page})
     assert link(denied.text, "Back") == page.removeprefix("http://testserver")
@@ -621,7 +622,7 @@ def test_rotating_a_secret_is_offered_only_to_those_who_may(here: Night) -> None
     for person, may in people.items():
         for path in (at, f"{at}/settings"):
             said = text(person, path)
-            assert ("Rotate the secret" in said, "Only an admin of all tenants can rotate it" in said) == (may, not may)
+            assert ("Rotate the secret" in said, "requires an admin" in said) == (may, not may)
 
 
 @pytest.mark.promise("console-as-shown")
@@ -645,17 +646,17 @@ def test_a_button_does_what_its_page_has_shown_or_nothing(
 
     plan = arrived(ops, ops.get("/redrives/new").text)
     pausing.resume(bank, reason="moved")
-    page = pressed(plan, "Send 3 again")
-    assert "It is not what the page has shown any more" in words(page)
+    page = pressed(plan, "Replay 3")
+    assert "changed since the preview" in words(page)
     page = arrived(ops, page)
     assert 'value="a corrected table"' in page
     here.app.plans.approve_over(5, reason="careful")
-    page = pressed(page, "Send 6 again")
-    assert "It is not what the page has shown any more" in words(page)
+    page = pressed(page, "Replay 6")
+    assert "changed since the preview" in words(page)
     here.app.plans.approve_over(None, reason="too careful")
-    page = pressed(page, "Freeze 6 and ask for approval")
+    page = pressed(page, "Request approval to replay 6")
     assert here.app.plans.list() == []
-    assert "going out" in words(pressed(page, "Send 6 again"))
+    assert "to 2 destinations is running" in words(pressed(page, "Replay 6"))
     assert here.app.plans.list()[0].selected == 6
 
 
@@ -681,7 +682,7 @@ def test_what_dies_while_a_plan_is_looked_at_or_later_is_not_in_it(
     ops = here.browser()
     plan = ops.get("/redrives/new").text
     more_die()
-    press(ops, plan, "Send 3 again", reason="a corrected table")
+    press(ops, plan, "Replay 3", reason="a corrected table")
     assert here.app.plans.list()[0].selected == 3
 
 
@@ -697,26 +698,26 @@ def test_what_has_changed_since_a_plan_was_made_is_looked_up_for_who_asks(
     here.work(INVALID)
     boss = here.browser("boss", Role.APPROVER)
     page = boss.get(f"/redrives/{plan.id}").text
-    assert "Send 12 dead deliveries to portal again?" in words(page)
-    assert "would match now" not in words(page), "that reads every dead letter"
+    assert "Replay 12 dead letters to portal?" in words(page)
+    assert "now match" not in words(page), "that reads every dead letter"
     for more in (2, 3):
-        told = words(boss.get(link(page, "See what has changed")).text)
-        assert f"{more} more would match now, and are not in it" in told, "as it is now, each time"
+        told = words(boss.get(link(page, "Check for changes")).text)
+        assert f"{more} more now match, but are not in this plan" in told, "as it is now, each time"
         here.publish(1)
         here.work(INVALID)
     slowly = Slowly(monkeypatch, "diff")
     other = here.browser("eve", Role.APPROVER)
     for _ in range(2):
-        late = other.get(link(page, "See what has changed")).text
-        assert "Each is being looked at" in words(late)
+        late = other.get(link(page, "Check for changes")).text
+        assert "Checking for changes" in words(late)
     assert slowly.begun == 1
     slowly.go.set()
     seen = arrived(other, late)
     here.publish(1)
     here.work(INVALID)
-    assert "4 more would match now, and are not in it. Each was looked at at 08:" in words(seen)
-    assert "4 more would match now" in text(other, link(seen, "Refresh")), "very many are not looked at by themselves"
-    assert "5 more would match now" in words(arrived(other, other.get(link(seen, "Look again")).text))
+    assert "4 more now match, but are not in this plan. Checked at 08:" in words(seen)
+    assert "4 more now match" in text(other, link(seen, "Refresh")), "very many are not looked at by themselves"
+    assert "5 more now match" in words(arrived(other, other.get(link(seen, "Check again")).text))
 
 
 def test_a_deliverys_page_says_what_comes_next_and_whether_it_may_be_replayed(here: Night) -> None:
@@ -724,25 +725,25 @@ def test_a_deliverys_page_says_what_comes_next_and_whether_it_may_be_replayed(he
     here.destination("portal", policy=Policy(max_attempts=3, max_age=HOUR, base=60 * SECOND, cap=60 * SECOND))
     bank, portal = here.to("bank", "portal")
     ops = here.browser()
-    assert "It waits, because it is due, and others are before it" in text(ops, f"/deliveries/{portal}")
+    assert "queued for a worker" in text(ops, f"/deliveries/{portal}")
     here.work({"bank": UNSURE, "portal": replace(BUSY, status=501)})
     page = text(ops, f"/deliveries/{portal}")
-    assert re.search(r"Attempt 2 of 3 starts at 08:0\d:\d\d, because portal answered 501", page)
+    assert re.search(r"Attempt 2 of 3 starts at 08:0\d:\d\d, because portal returned 501", page)
     assert "Yes: no attempt took effect" in page
-    assert "Ended retryable : http_5xx 501" in page
+    assert "Outcome retryable : http_5xx 501" in page
     told = ops.get(f"/deliveries/{portal}.json").json()
     assert (told["id"], [entry["kind"] for entry in told["timeline"]][-1]) == (portal, "retry")
     page = ops.get(f"/deliveries/{bank}").text
-    assert "Dead since 08:00:00, and bank may have acted on it" in words(page)
-    assert "Not before you have asked bank" in words(page)
+    assert "08:00:00, but bank may have processed it" in words(page)
+    assert "Check with bank" in words(page)
     left_out = text(ops, f"/redrives/new?delivery={bank}")
-    assert "Nothing would come back" in left_out
+    assert "Nothing to replay" in left_out
     settled = ops.get(f"/redrives/new?delivery={bank}&settled=1&reason=Ann+says+no").text
-    press(ops, settled, "Send 1 again")
+    press(ops, settled, "Replay 1")
     here.release()
     page = text(ops, f"/deliveries/{bank}")
     assert "Delivered at 08:00" in page
-    assert "Put on a redrive by ops: “Ann says no”" in page
+    assert "Added to a replay by ops: “Ann says no”" in page
 
 
 @pytest.mark.promise("console-doubts")
@@ -754,18 +755,18 @@ def test_who_resumes_is_told_what_of_that_which_waits_may_have_taken_effect(here
     here.work(UNAUTHORISED)
     ops = here.browser("ops", Role.OPERATOR)
     home = ops.get("/").text
-    told = "What still waits 3 may have taken effect already, and go out again by themselves"
+    told = "Pending retries 3 may have taken effect already, and will be retried automatically"
     assert told in words(home)
     page = press(ops, home, "Pause bank")
-    assert "3 may have taken effect already, and go out again once bank is resumed" in text(ops, "/")
-    warned = "3 of what waits may have taken effect already. They go out again then."
+    assert "3 may have taken effect already, and will be retried once bank is resumed" in text(ops, "/")
+    warned = "3 queued deliveries may have taken effect already. They will be retried."
     assert warned in words(page)
     assert warned in text(ops, "/pauses")
-    found = ops.get(link(page, "Look at them")).text
+    found = ops.get(link(page, "Review them")).text
     assert set(re.findall(r"/deliveries/(dlv_\w+)", found)) == set(doubted)
-    held = press(ops, found, "Hold all that match", reason="asking the bank")
-    assert "Hold all that match" not in held
-    assert "Hold all that match" not in ops.get("/deliveries?state=waiting").text, "that is a pause"
+    held = press(ops, found, "Hold all matching", reason="asking the bank")
+    assert "Hold all matching" not in held
+    assert "Hold all matching" not in ops.get("/deliveries?state=waiting").text, "that is a pause"
     assert set(re.findall(r"/deliveries/(dlv_\w+)", held)) == set(doubted)
     page = ops.get(f"/destinations/{bank}").text
     assert "may have taken effect already" not in words(page), "none of what would go out"
@@ -773,14 +774,14 @@ def test_who_resumes_is_told_what_of_that_which_waits_may_have_taken_effect(here
     here.desk.pass_time(2 * 60 * SECOND)
     assert here.work() == len(refused), "those that are safe go out"
     here.app.operations.pausing.hold(here.publish()[0], reason="another matter", actor="ann")
-    press(ops, held, "Release the 3 that are listed", reason="the bank has none")
+    press(ops, held, "Release 3 listed", reason="the bank has none")
     assert here.work() == 3, "not what somebody has held since"
     here.publish()
     here.work(UNSURE)
     press(ops, ops.get(f"/destinations/{bank}").text, "Pause bank", reason="moving")
     here.desk.change("INSERT INTO @receiver_duplicate (destination, count) VALUES (?, 4)", bank)
     page = text(ops, f"/destinations/{bank}")
-    assert "1 of what waits may have taken effect already. It goes out again then. The receiver recognises" in page
+    assert "1 queued delivery may have taken effect already. It will be retried. The receiver deduplicates" in page
 
 
 @pytest.mark.promise("console-doubts")
@@ -792,24 +793,24 @@ def test_what_may_have_taken_effect_is_held_and_then_let_go_or_cancelled(here: N
     ops = here.browser("ops", Role.OPERATOR)
     for one in (unpaid, paid):
         page = ops.get(f"/deliveries/{one}").text
-        assert "Not before you have asked bank" in words(page)
-        assert "It goes out again all the same, as its policy says. Hold it until you know" in words(page)
-        action, filled = form(page, "Hold it")
+        assert "Check with bank" in words(page)
+        assert "will be retried automatically. Hold it" in words(page)
+        action, filled = form(page, "Hold delivery")
         refused = ops.post(action, data=filled | {"reason": " "})
         assert (refused.status_code, words(refused.text).count("A reason is required")) == (422, 1)
-        held = press(ops, refused.text, "Hold it", reason="asking the bank")
-        assert "It is held, so nothing sends it before you know" in words(held)
+        held = press(ops, refused.text, "Hold delivery", reason="asking the bank")
+        assert "on hold and will not be sent" in words(held)
         assert "Held by ops: asking the bank" in words(held)
     here.desk.pass_time(60 * SECOND)
     assert here.work() == 0, "nothing sends them"
-    done = press(ops, held, "It took effect: cancel it", reason="Ann found it")
+    done = press(ops, held, "Already processed: cancel", reason="Ann found it")
     assert "Cancelled by ops: Ann found it" in words(done)
-    press(ops, ops.get(f"/deliveries/{unpaid}").text, "No effect: release it", reason="Ann has none")
+    press(ops, ops.get(f"/deliveries/{unpaid}").text, "Not processed: release hold", reason="Ann has none")
     assert here.work() == 1
     assert "Delivered at 08:01" in text(ops, f"/deliveries/{unpaid}")
     eve = here.browser("eve", Role.VIEWER)
     (waits,) = here.publish()
-    assert "Hold it" not in eve.get(f"/deliveries/{waits}").text
+    assert "Hold delivery" not in eve.get(f"/deliveries/{waits}").text
 
 
 def test_what_is_in_doubt_is_found_and_held_behind_very_many_that_are_newer(
@@ -825,7 +826,7 @@ def test_what_is_in_doubt_is_found_and_held_behind_very_many_that_are_newer(
     ops = here.browser("ops", Role.OPERATOR)
     page = ops.get(f"/deliveries?state=waiting&doubt=1&destination={bank}").text
     assert set(re.findall(r"/deliveries/(dlv_\w+)", page)) == set(doubted)
-    press(ops, page, "Hold all that match", reason="asking the bank")
+    press(ops, page, "Hold all matching", reason="asking the bank")
     assert {here.app.operations.show(one).hold for one in doubted} == {"operator"}
 
 
@@ -850,10 +851,10 @@ def test_all_that_match_are_held_however_far_they_are_and_nothing_else(
 
     page = ops.post("/deliveries/hold?state=due&event=lease.paid", data={"reason": "asking the bank"}).text
     assert held() == set(due[2:]), "the newest five"
-    assert "Not all that match may be held yet." in words(page)
-    page = press(ops, page, "Hold all that match", reason="asking the bank")
+    assert "may remain" in words(page)
+    page = press(ops, page, "Hold all matching", reason="asking the bank")
     assert held() == set(due), "what is not due yet was not on that tab"
-    assert "Not all that match" not in words(page)
+    assert "may remain" not in words(page)
 
 
 def test_pages_say_what_operators_had_misread(here: Night) -> None:
@@ -863,12 +864,12 @@ def test_pages_say_what_operators_had_misread(here: Night) -> None:
     ops = here.browser("ops", Role.OPERATOR)
     press(ops, ops.get(f"/destinations/{bank}").text, "Pause bank", reason="moving")
     pause = text(ops, "/pauses")
-    assert "until somebody resumes it: moving. The time of what waits does not run out meanwhile." in pause
-    assert "1 Where they go is paused Resume it, once it works" in text(ops, "/redrives/new")
+    assert "until resumed: moving. Queued deliveries do not expire" in pause
+    assert "1 Blocked by a pause Resume" in text(ops, "/redrives/new")
     dead = text(ops, f"/deliveries/{here.app.operations.dead().items[0].delivery}")
-    assert "Ended retryable : http_5xx 503, after 12.5 ms. It was the last: nothing tries it again by itself" in dead
-    assert "As it was accepted generation 0, up to 1 attempt until" in dead
-    assert "If unknown, new ones" in text(ops, f"/destinations/{shop}/settings")
+    assert "Outcome retryable : http_5xx 503, after 12.5 ms. No more automatic retries" in dead
+    assert "Original delivery generation 0, up to 1 attempt until" in dead
+    assert "apply only to new deliveries" in text(ops, f"/destinations/{shop}/settings")
 
 
 def test_what_is_being_attempted_is_cancelled_when_that_ends(here: Night) -> None:
@@ -876,8 +877,8 @@ def test_what_is_being_attempted_is_cancelled_when_that_ends(here: Night) -> Non
     (one,) = here.publish()
     (lease,) = here.desk.reserve(1)
     ops = here.browser("ops", Role.OPERATOR)
-    asked = press(ops, ops.get(f"/deliveries/{one}").text, "Cancel it", reason="a test")
-    assert "Somebody has cancelled it: it ends with this attempt" in words(asked)
+    asked = press(ops, ops.get(f"/deliveries/{one}").text, "Cancel delivery", reason="a test")
+    assert "Cancellation was requested" in words(asked)
     here.desk.end(lease, BUSY)
     assert here.app.operations.show(one).disposition == "cancelled"
 
@@ -888,18 +889,18 @@ def test_what_a_receiver_has_confirmed_is_closed(here: Night) -> None:
     here.work(UNSURE)
     ops = here.browser()
     page = ops.get(f"/deliveries/{first}").text
-    done = press(ops, page, "It took effect: close it", reason="Ann found it", effect="applied")
-    assert "No: it took effect" in words(done)
+    done = press(ops, page, "Already processed: discard", reason="Ann found it", effect="applied")
+    assert "No: it already took effect" in words(done)
     page = ops.get(f"/deliveries/{second}").text
-    plan = press(ops, page, "No effect: plan a redrive", reason="Ann has none", effect="none")
-    assert "1 dead delivery can go to bank again" in words(plan)
+    plan = press(ops, page, "Not processed: plan a replay", reason="Ann has none", effect="none")
+    assert "1 dead letter can be replayed to bank" in words(plan)
     assert 'value="Ann has none"' in plan
     here.destination("portal")
     (refused,) = here.to("portal")
     here.work({"portal": INVALID, "bank": OK})
     page = ops.get(f"/deliveries/{refused}").text
-    assert "It was closed: nothing brings it back." in words(
-        press(ops, page, "Close it", reason="a test", effect="unwanted")
+    assert "was discarded and cannot be replayed" in words(
+        press(ops, page, "Discard", reason="a test", effect="unwanted")
     )
     assert "No open dead letter matches." in text(ops, f"/redrives/new?destination={here.ids['portal']}")
 
@@ -913,20 +914,18 @@ def test_what_may_be_done_twice_is_said_before_it_goes_out(here: Night) -> None:
     here.work(UNSURE)
     ops = here.browser()
     page = text(ops, f"/deliveries/{doubted}")
-    assert "Not before you have asked bank An attempt may have taken effect, and nothing shows that bank" in page
+    assert "Check with bank before replaying An attempt may have taken effect, and there is no evidence" in page
     plan = ops.get("/redrives/new").text
-    assert "1 may be done twice" in words(plan)
-    assert "Send 2 again" in words(ops.get(link(plan, "Leave them out")).text)
+    assert "1 may be processed twice" in words(plan)
+    assert "Replay 2" in words(ops.get(link(plan, "Exclude them")).text)
     here.desk.change("INSERT INTO @receiver_duplicate (destination, count) VALUES (?, 4)", identifier)
-    assert "Yes: a repeat does no harm" in text(ops, f"/deliveries/{doubted}")
-    assert "bank recognises a repeat by its ID: it has reported 4" in text(
-        ops, f"/redrives/new?destination={identifier}"
-    )
+    assert "Yes: duplicates are detected" in text(ops, f"/deliveries/{doubted}")
+    assert "bank deduplicates by ID (duplicates reported: 4)" in text(ops, f"/redrives/new?destination={identifier}")
     here.desk.pass_time(SECOND)
     moved = replace(here.app.destinations.get(identifier).settings, url="https://example.com/v2")
     here.app.destinations.change(identifier, moved)
-    assert "1 may be done twice" in text(ops, "/redrives/new"), "who is there now has seen nothing"
-    assert "Not before you have asked bank" in text(ops, f"/deliveries/{doubted}")
+    assert "1 may be processed twice" in text(ops, "/redrives/new"), "who is there now has seen nothing"
+    assert "Check with bank" in text(ops, f"/deliveries/{doubted}")
 
 
 def test_whatever_is_paused_can_be_resumed_on_a_page(here: Night) -> None:
@@ -940,20 +939,20 @@ def test_whatever_is_paused_can_be_resumed_on_a_page(here: Night) -> None:
     for gate in (Gate(GateKind.ALL), Gate(GateKind.TENANT, "acme"), Gate(GateKind.HANDLER, "webhook")):
         pausing.pause(gate, reason="moving", actor="ann")
     told = text(here.browser(), "/pauses")
-    assert told.count("2 of what waits may have taken effect already") == 2, "of acme's nothing"
+    assert told.count("2 queued deliveries may have taken effect already") == 2, "of acme's nothing"
     for named in ("", "&tenant=zoe", "&handler=webhook", f"&destination={bank}"):
         page = here.browser().get(f"/deliveries?state=waiting&doubt=1{named}").text
         assert set(re.findall(r"/deliveries/(dlv_\w+)", page)) == set(doubted)
     here.desk.change("UPDATE @worker SET seen_at = ?", here.desk.now)
     ops = here.browser("ops", Role.OPERATOR)
     home = ops.get("/").text
-    assert "everything is paused" in words(home)
+    assert "Everything has been paused" in words(home)
     action, filled = form(home, "Resume everything")
     refused = ops.post(action, data=filled | {"reason": " "})
     assert (refused.status_code, words(refused.text).count("A reason is required")) == (422, 1)
     press(ops, refused.text, "Resume everything", reason="there")
     pauses = ops.get(link(ops.get("/deliveries").text, "Resume")).text
-    assert "Tenant acme Paused by ann until somebody resumes it: moving." in words(pauses)
+    assert "Tenant acme Paused by ann until resumed: moving." in words(pauses)
     press(ops, pauses, "Resume acme", reason="there")
     press(ops, ops.get("/pauses").text, "Resume webhook", reason="there")
     assert pausing.board().pauses == ()
@@ -973,24 +972,24 @@ def test_a_paused_destination_is_tested_and_says_whether_it_works(here: Night) -
             here.desk.pass_time(SECOND)
             server.answers["/shop"] = 503
             page = press(ops, page, "Send a test event")
-            assert "now: it failed: status 503 after" in words(page)
-            assert "until somebody resumes it" in words(page)
+            assert "now: failed: status 503 after" in words(page)
+            assert "until resumed" in words(page)
             plan = f"/redrives/new?destination={shop.destination_id}"
             for path in (f"/destinations/{shop.destination_id}", plan):
                 page = ops.get(path).text
-                assert "Next step: mend shop, and test it The last test failed: status 503 after" in words(page)
+                assert "Next step: fix and test shop The last test failed: status 503 after" in words(page)
                 assert "Next step: resume" not in words(page)
             here.desk.pass_time(SECOND)
             settings = replace(shop.settings, event_types=("lease.*",))
             app.destinations.change(shop.destination_id, settings, tenant=shop.tenant, reason="fewer")
-            assert "Next step: test shop It was changed since the last test, which failed" in text(ops, plan)
+            assert "Next step: test shop The settings have changed since the last test, which failed" in text(ops, plan)
             page = ops.get(f"/destinations/{shop.destination_id}").text
             here.desk.pass_time(SECOND)
             server.answers["/shop"] = 204
             page = press(ops, page, "Send a test event")
-            assert "and works again: the test succeeded" in words(page)
+            assert "ready to resume: the test succeeded" in words(page)
             assert "Tested by ops (succeeded: status 204" in words(page), "its own page does not name it each time"
-            assert "Next step: resume shop Its last test succeeded." in text(ops, plan)
+            assert "Next step: resume shop The last test succeeded." in text(ops, plan)
 
 
 @pytest.mark.promise("console-settings")
@@ -1003,7 +1002,7 @@ def test_a_destinations_settings_are_changed_on_a_page_and_nobodys_change_is_los
     assert "/hooks" not in page, "its path may hold a token"
     address = "https://hooks.example.com/v2"
     changes = {"url": address, "event_types": "lease.* order.paid", "max_attempts": "7", "cap": "1h30m"}
-    press(ops, page, "Change portal", reason="they have moved", **changes)
+    press(ops, page, "Save settings", reason="they have moved", **changes)
     made = registry.get(identifier).settings
     assert (made.url, made.event_types) == (address, ("lease.*", "order.paid"))
     assert (made.policy.max_attempts, made.policy.cap, made.policy.base) == (7, 90 * 60 * SECOND, SECOND)
@@ -1019,17 +1018,17 @@ def test_a_destinations_settings_are_changed_on_a_page_and_nobodys_change_is_los
         answer = ops.post(action, data=filled | {"reason": "x"} | fields)
         return answer.status_code, words(answer.text)
 
-    action, filled = form(page, "Change portal")
+    action, filled = form(page, "Save settings")
     late = ops.post(action, data=filled | {"cap": "2h", "reason": "by hand"})
-    assert (late.status_code, "Somebody has changed it meanwhile" in words(late.text)) == (409, True)
-    _, filled = form(late.text, "Change portal")
+    assert (late.status_code, "while you were editing" in words(late.text)) == (409, True)
+    _, filled = form(late.text, "Save settings")
     assert [filled[name] for name in ("cap", "reason", "max_attempts")] == ["2h", "by hand", "7"], "one's own is kept"
     assert registry.get(identifier).settings == made
     page = ops.get(at).text
-    assert refused("Change portal", url="https://127.0.0.1/x")[0] == 422
-    assert refused("Change portal", base="soon")[0] == 422
-    assert "Nothing is different" in refused("Change portal")[1]
-    assert "A reason is required" in refused("Change portal", max_attempts="9", reason="")[1]
+    assert refused("Save settings", url="https://127.0.0.1/x")[0] == 422
+    assert refused("Save settings", base="soon")[0] == 422
+    assert "No changes" in refused("Save settings")[1]
+    assert "A reason is required" in refused("Save settings", max_attempts="9", reason="")[1]
     admin = here.browser()
     offered = admin.get(at).text
     action, filled = form(offered, "Rotate the secret")
@@ -1044,17 +1043,17 @@ def test_a_destinations_limits_are_changed_on_a_page_which_says_who_has_set_them
     identifier = here.destination("portal")
     ops = here.browser("ops", Role.OPERATOR)
     page = ops.get(f"/destinations/{identifier}").text
-    assert "Breaker 80% of 50 failing in 30 s closed as workers are set" in words(page)
+    assert "breaker 80% of 50 failing in 30 s closed worker settings" in words(page)
     assert "Timeouts connect 5 s, first byte 15 s, total 30 s" in words(page)
     settings = ops.get(link(page, "Change limits").partition("#")[0]).text
-    action, filled = form(settings, "Change the limits")
+    action, filled = form(settings, "Save limits")
     for wrong in ({"rate": "fast"}, {"concurrency": "x"}, {}, {"rate": "1/s", "reason": ""}):
         answer = ops.post(action, data=filled | {"reason": "slow"} | wrong)
         assert (answer.status_code, answer.text.count('id="wrong"')) == (422, 1), wrong
-    page = press(ops, settings, "Change the limits", rate="5/s", concurrency="2", reason="they are slow")
-    assert "Rate 5/s, burst 1 0 of 1 by ops, 08:00:00 Concurrency 2 0 by ops" in words(page)
+    page = press(ops, settings, "Save limits", rate="5/s", concurrency="2", reason="they are slow")
+    assert "Rate 5/s, burst 1 0 of 1 ops, 08:00:00 Concurrency 2 0 ops" in words(page)
     settings = ops.get(f"/destinations/{identifier}/settings").text
-    page = press(ops, settings, "Change the limits", rate="", reason="they are well")
+    page = press(ops, settings, "Save limits", rate="", reason="they are well")
     assert "Concurrency 2" in words(page)
     assert "Rate 5/s" not in words(page)
 
@@ -1068,12 +1067,12 @@ def test_who_changes_one_limit_leaves_what_somebody_else_has_set_meanwhile(here:
         (view,) = here.app.limits.list()
         return view.rate, view.concurrency
 
-    action, filled = form(ops.get(f"/destinations/{portal}/settings").text, "Change the limits")
+    action, filled = form(ops.get(f"/destinations/{portal}/settings").text, "Save limits")
     here.app.limits.set(gate, rate="5/s", reason="careful", actor="ann")
     late = ops.post(action, data=filled | {"concurrency": "2", "reason": "they are slow"})
-    assert (late.status_code, "Somebody has changed the limits meanwhile" in words(late.text)) == (409, True)
+    assert (late.status_code, "while you were editing" in words(late.text)) == (409, True)
     assert permitted() == ("5/s", None)
-    press(ops, late.text, "Change the limits")
+    press(ops, late.text, "Save limits")
     assert permitted() == ("5/s", 2), "how it is now, with what was filled in"
 
 
@@ -1085,18 +1084,18 @@ def test_a_test_says_nothing_of_what_was_changed_after_it(here: Night) -> None:
     press(ops, ops.get(at).text, "Pause bank", reason="moving")
     here.desk.pass_time(SECOND)
     here.app.destinations.rotate_secret(bank, "env:NEW", overlap_us=0)
-    assert "Next step: test bank It was changed, and not tested since" in text(ops, at)
+    assert "Next step: test bank The settings have changed and have not been tested" in text(ops, at)
     here.desk.pass_time(SECOND)
     here.tested("bank", "ops")
-    assert "and works again: the test succeeded" in text(ops, at)
+    assert "ready to resume: the test succeeded" in text(ops, at)
     here.desk.pass_time(SECOND)
     settings = here.app.destinations.get(bank).settings
     here.app.destinations.change(bank, replace(settings, url="https://example.com/v2"))
     page = ops.get(at).text
-    assert "until somebody resumes it" in words(page)
-    assert "Next step: test bank It was changed since the last test, which succeeded" in words(page)
+    assert "until resumed" in words(page)
+    assert "Next step: test bank The settings have changed since the last test, which succeeded" in words(page)
     press(ops, page, "Resume bank", reason="moved")
-    assert "Each attempt since 08:00 UTC has failed" in text(ops, at)
+    assert "Every attempt since 08:00 UTC has failed" in text(ops, at)
 
 
 def test_destinations_of_one_name_are_told_apart(here: Night) -> None:
@@ -1105,8 +1104,8 @@ def test_destinations_of_one_name_are_told_apart(here: Night) -> None:
     here.work(UNAUTHORISED)
     ops = here.browser()
     page = ops.get("/deliveries?q=accounting").text
-    assert "2 destinations are called accounting" in words(page)
-    assert "No delivery matches" not in words(page)
+    assert "2 destinations are named accounting" in words(page)
+    assert "No deliveries match" not in words(page)
     for tenant, one in {"default": own, "zoe": other}.items():
         assert link(page, f"accounting of tenant {tenant}") == f"/destinations/{one}"
         assert ops.get(f"/deliveries?q=accounting&tenant={tenant}").url.path == f"/destinations/{one}"
@@ -1129,8 +1128,8 @@ def test_a_redrive_that_no_worker_takes_further_is_not_said_to_go_out(here: Nigh
     here.app.releases.start(plan.id)
     here.desk.pass_time(HOUR)
     for person in (here.browser(), here.browser("their own", Role.OPERATOR, ["acme"])):
-        assert "No worker is running, and a redrive waits for one" in text(person, "/")
-        assert "No worker is running: 3 deliveries wait for one" in text(person, f"/redrives/{plan.id}")
+        assert "No worker is running, and a replay is waiting" in text(person, "/")
+        assert "No worker is running: 3 deliveries waiting" in text(person, f"/redrives/{plan.id}")
     assert "No worker is running" not in text(here.browser("zoe's", Role.OPERATOR, ["zoe"]), "/"), "nothing waits there"
 
 
@@ -1143,13 +1142,13 @@ def test_what_is_halted_when_its_approval_ends_takes_a_new_plan(here: Night) -> 
     here.app.releases.start(plan.id)
     here.app.releases.halt(plan.id, reason="wrong secret")
     ops = here.browser("ops", Role.OPERATOR)
-    assert "Its approval is good until 10:00:00" in text(ops, f"/redrives/{plan.id}")
+    assert "approval expires at 10:00:00" in text(ops, f"/redrives/{plan.id}")
     here.desk.pass_time(2 * HOUR)
     page = ops.get(f"/redrives/{plan.id}").text
-    assert "Next step: plan anew what is left" in words(page)
+    assert "Next step: plan a new replay" in words(page)
     assert ">Resume<" not in page
     here.desk.change("UPDATE @worker SET seen_at = ?", here.desk.now)
-    assert "12 dead deliveries can go to portal again" in text(ops, link(page, "Plan a redrive"))
+    assert "12 dead letters can be replayed to portal" in text(ops, link(page, "Plan a replay"))
 
 
 def test_an_approver_is_sent_to_where_the_console_stands(here: Night) -> None:
@@ -1168,7 +1167,7 @@ def test_what_was_done_lately_is_said_at_the_head(here: Night) -> None:
     here.desk.pass_time(16 * HOUR - SECOND)
     ops = here.browser()
     here.desk.pass_time(2 * SECOND)
-    assert "Nothing was changed since midnight" in text(ops, "/audit")
+    assert "No changes since midnight" in text(ops, "/audit")
     here.destination("portal")
     here.publish()
     here.work()
@@ -1176,8 +1175,8 @@ def test_what_was_done_lately_is_said_at_the_head(here: Night) -> None:
     assert "2 changes since midnight, by 2 people" in text(ops, "/audit")
     press(ops, ops.get(f"/destinations/{here.ids['portal']}").text, "Resume portal", reason="moved")
     here.desk.pass_time(2 * SECOND)
-    assert "The last delivery was accepted 2 s ago, and the last one was delivered 2 s ago." in text(ops, "/")
-    assert "works · · · · 12.5 ms 00:00:01" in text(ops, "/destinations")
+    assert "accepted 2 s ago; last success 2 s ago" in text(ops, "/")
+    assert "healthy · · · · 12.5 ms 00:00:01" in text(ops, "/destinations")
 
 
 def test_sweeps_and_schedules_tell_what_became_of_each_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -1209,7 +1208,7 @@ def test_sweeps_and_schedules_tell_what_became_of_each_run(tmp_path: Path, monke
         assert words(page).count("the schedule was paused") == 2
         assert "did not run notes:20" in words(page)
         assert words(ops.get("/sweeps?last=1").text).count("the schedule was paused") == 1
-        assert "last=4" in link(ops.get("/sweeps?last=1").text, "Older ones")
+        assert "last=4" in link(ops.get("/sweeps?last=1").text, "Older")
         assert ops.get("/sweeps?last=x").status_code == 422
         page = text(ops, f"/sweeps/{SWEEP}")
         assert "Receipts 1, one for each batch" in page
@@ -1258,13 +1257,13 @@ def test_workers_that_are_not_seen_any_more_are_told_of(here: Night) -> None:
     ops = here.browser()
     page = text(ops, "/workers")
     assert "1 worker is running" in page
-    assert "There is nothing to do" not in page, "something may wait all the same"
+    assert "No action needed" not in page, "something may wait all the same"
     here.app.enqueue_many([JobSpec("mail", {}, key=1, policy=ONCE)], allow_unknown=True)
     page = text(ops, "/workers")
     assert "No running worker executes mail" in page
-    assert "Nobody executes 1 mail" in page
+    assert "without a worker 1 mail" in page
     here.desk.pass_time(100 * SECOND)
-    assert "No worker is well; one on host-a was last seen 1 min 40 s ago" in text(ops, "/workers")
+    assert "No worker is healthy; one on host-a was last seen 1 min 40 s ago" in text(ops, "/workers")
 
 
 def test_lists_filter_page_and_say_when_nothing_matches(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -1274,10 +1273,10 @@ def test_lists_filter_page_and_say_when_nothing_matches(here: Night, monkeypatch
     ops = here.browser()
     first = ops.get("/deliveries?state=dead").text
     assert len(set(re.findall(r"/deliveries/(dlv_\w+)", first))) == 50
-    rest = ops.get(link(first, "Older ones")).text
+    rest = ops.get(link(first, "Older")).text
     seen = set(re.findall(r"/deliveries/(dlv_\w+)", first + rest))
     assert seen == set(found)
-    assert "No delivery matches all of this" in text(ops, "/deliveries?state=dead&category=dns")
+    assert "No deliveries match" in text(ops, "/deliveries?state=dead&category=dns")
     assert ops.get(f"/deliveries?q={found[0]}").url.path == f"/deliveries/{found[0]}"
     assert ops.get("/deliveries?q=portal").url.path == f"/destinations/{here.ids['portal']}"
     assert found[-1] in ops.get("/deliveries?q=lease.paid&since=1h").text
@@ -1285,8 +1284,9 @@ def test_lists_filter_page_and_say_when_nothing_matches(here: Night, monkeypatch
     monkeypatch.setattr("redrive.insight.bounded_queries._PATIENCE_S", 0)
     monkeypatch.setattr("redrive.insight.bounded_queries._PART", 30)
     rare = ops.get("/deliveries?state=delivered").text
-    assert "None of the latest ones matches" in words(rare)
-    assert "No delivery matches all of this" in words(ops.get(link(rare, "Look at older ones")).text)
+    assert "No matches among the newest" in words(rare)
+    assert "No deliveries match" not in words(rare), "older deliveries have not been searched yet"
+    assert "No deliveries match" in words(ops.get(link(rare, "Search older")).text)
     for path in (
         "/deliveries?after=x",
         "/deliveries?since=yesterday",
@@ -1345,9 +1345,9 @@ def test_tabs_say_how_many_there_are_and_what_died_is_not_taken_for_what_was_acc
     here.desk.pass_time(2 * HOUR)
     here.work(INVALID)
     page = ops.get("/deliveries?since=1h").text
-    assert "All Died 3 Due" in words(page)
-    assert "3 deliveries died in that time and had been accepted before: look at them" in words(page)
-    assert words(ops.get(link(page, "look at them")).text).count("died 10:00:00") == 3
+    assert "All Dead-lettered 3 Due" in words(page)
+    assert "3 deliveries accepted earlier were dead-lettered" in words(page)
+    assert words(ops.get(link(page, "view them")).text).count("failed 10:00:00") == 3
 
 
 def test_what_each_filter_keeps_out_is_counted(here: Night) -> None:
@@ -1357,7 +1357,7 @@ def test_what_each_filter_keeps_out_is_counted(here: Night) -> None:
     ops = here.browser()
     page = text(ops, f"/deliveries?state=dead&category=dns&destination={here.ids['portal']}")
     assert "in any state 0 deliveries" in page
-    assert "to any destination 0 deliveries for any reason 3 deliveries" in page
+    assert "to any destination 0 deliveries with any error 3 deliveries" in page
     assert "in any state 3 deliveries" in text(ops, "/deliveries?state=held&category=http_4xx")
     own = here.browser("their own", Role.VIEWER, ["acme"])
     assert "in any state not counted" in text(own, "/deliveries?state=held&category=http_4xx")
@@ -1389,8 +1389,8 @@ def test_everything_that_goes_out_is_halted_at_one_press_also_while_the_ledger_d
         plan = here.app.plans.create(Selection(deliveries=(one,)), reason="mended", actor="dev")
         here.app.releases.start(plan.id)
     ops, eve = here.browser("ops", Role.OPERATOR), here.browser("eve", Role.VIEWER)
-    assert "3 redrives are going out. Halt all redrives" in text(ops, "/audit")
-    assert "Halt all redrives" not in text(eve, "/audit")
+    assert "3 replays are running. Halt all replays" in text(ops, "/audit")
+    assert "Halt all replays" not in text(eve, "/audit")
 
     def fails(*_: object, **__: object) -> None:
         raise LedgerUnavailable("the ledger did not answer within 5 s")
@@ -1401,8 +1401,8 @@ def test_everything_that_goes_out_is_halted_at_one_press_also_while_the_ledger_d
         page = ops.get("/deliveries")
         assert (page.status_code, "The ledger did not answer within 5 s" in words(page.text)) == (503, True)
         assert link(page.text, "Sweeps") == "/sweeps", "in its frame"
-        assert "Halt all redrives" not in text(eve, "/deliveries", 503)
-    press(ops, page.text, "Halt all redrives")
+        assert "Halt all replays" not in text(eve, "/deliveries", 503)
+    press(ops, page.text, "Halt all replays")
     assert [(view.state, view.decided_by) for view in here.app.plans.list()] == [("halted", "ops")] * 3
     assert link(ops.get("/nothing").text, "Sweeps") == "/sweeps"
 
@@ -1412,17 +1412,17 @@ def test_an_approver_sees_what_is_checked_and_how_the_canary_ended(here: Night) 
     dead = here.publish(25)
     here.work(INVALID)
     ops, boss = here.browser("ops", Role.OPERATOR), here.browser("boss", Role.APPROVER)
-    asked = press(ops, ops.get("/redrives/new").text, "Freeze 25 and ask for approval", reason="mended", canary="5")
-    assert "One tenant. All of acme" in words(asked)
-    assert "A second person. Needed: an approver who is not ops" in words(asked)
+    asked = press(ops, ops.get("/redrives/new").text, "Request approval to replay 25", reason="mended", canary="5")
+    assert "One tenant. All deliveries belong to acme" in words(asked)
+    assert "approver other than ops" in words(asked)
     waiting = boss.get(link(boss.get("/redrives").text, "portal, 25")).text
-    assert "A second person. You: an approver, and not who asked" in words(waiting)
-    press(boss, waiting, "Approve and release", name="portal", reason="checked", decision="approve")
+    assert "You can approve" in words(waiting)
+    press(boss, waiting, "Approve and start", name="portal", reason="checked", decision="approve")
     here.release()
     report = text(ops, "/redrives/" + here.app.plans.list()[0].id)
     assert "Canary 5 of 5 were delivered" in report
     page = text(ops, f"/deliveries/{dead[0]}")
-    assert re.search(r"Payload \d bytes, the same on every attempt Policy version \d+: 1 attempt in", page)
+    assert re.search(r"Payload \d bytes, the same on every attempt Retry policy version \d+: 1 attempt in", page)
 
 
 @pytest.mark.promise("console-text")
@@ -1433,7 +1433,7 @@ def test_what_users_wrote_stays_text(here: Night) -> None:
     here.work(INVALID)
     ops = here.browser(evil)
     plan = ops.get("/redrives/new").text
-    shown = press(ops, plan, "Send 1 again", reason=f'"{evil}')
+    shown = press(ops, plan, "Replay 1", reason=f'"{evil}')
     destination, redrive = here.ids["portal"], here.app.plans.list()[0].id
     paths = [
         "/",
@@ -1476,7 +1476,7 @@ def test_a_defect_is_said_and_the_log_has_it(
     ops = here.browser()
     monkeypatch.setattr("redrive.insight.overview.Overview.situation", lambda *a, **k: 1 / 0)
     page = text(ops, "/", 500)
-    assert "That is a defect of the console. Nothing was changed." in page
+    assert "bug in the console. Nothing was changed." in page
     number = re.search(r"request (\w+)\.", page)
     assert number is not None
     assert number[1] in caplog.text

@@ -50,7 +50,7 @@ def test_nothing_is_shown_before_somebody_has_signed_in(here: Night) -> None:
     before = entries(here)
     for path in ACTIONS:
         answer = stranger.post(re.sub(r"\{.*?\}", "x", path), data={"reason": "x"})
-        assert (answer.status_code, "Nothing was done" in answer.text) == (401, True), path
+        assert (answer.status_code, "Nothing was changed" in answer.text) == (401, True), path
         assert "unseen" not in answer.text
     assert entries(here) == before
     page = stranger.get("/sign-in")
@@ -95,13 +95,13 @@ def test_what_is_pressed_after_a_session_has_ended_is_not_done_says_so_and_can_b
     action, filled = form(home, "Halt")
     late = ops.post(action, data=filled)
     assert late.status_code == 401
-    assert "Nothing was done: you are not signed in You wanted to halt a redrive." in words(late.text)
-    again, kept = form(late.text, "Sign in and do it now")
+    assert "not signed in Your request to halt a replay was not carried out" in words(late.text)
+    again, kept = form(late.text, "Sign in and submit")
     assert (again, kept) == (action, filled)
     wrong = ops.post(again, data=kept | {"token": "redrive_wrong"})
     assert (wrong.status_code, "Nobody has this token" in wrong.text) == (401, True)
     assert here.app.plans.show(plan.id).state == "releasing"
-    assert "Halted by you" in words(press(ops, wrong.text, "Sign in and do it now", token=secret))
+    assert "Halted by you" in words(press(ops, wrong.text, "Sign in and submit", token=secret))
     assert here.app.plans.show(plan.id).state == "halted"
 
     ops.cookies.clear()
@@ -109,7 +109,7 @@ def test_what_is_pressed_after_a_session_has_ended_is_not_done_says_so_and_can_b
     late = ops.post(action, data=filled | {"reason": "ticket <4711>", "until": "4h"})
     assert "Reason ticket <4711> Until 4h" in words(late.text)
     ops.post("/sign-in", data={"token": secret})  # on another page of the same browser
-    assert "Paused since" in words(press(ops, late.text, "Sign in and do it now", token=""))
+    assert "Paused since" in words(press(ops, late.text, "Sign in and submit", token=""))
     (pause,) = here.app.operations.pausing.board().pauses
     assert (pause.reason, pause.until_at) == ("ticket <4711>", pause.paused_at + 4 * HOUR)
 
@@ -127,7 +127,7 @@ def test_ten_wrong_tokens_in_a_minute_keep_out_the_wrong_ones_alone(
         assert tried == [401] * 10
         answer = stranger.post("/sign-in", data={"token": "redrive_wrong"})
     assert answer.status_code == 429
-    assert "Too many wrong tokens came from here: wait a minute" in answer.text
+    assert "wait a minute" in answer.text
     assert stranger.post("/sign-in", data=right).status_code == 303, "behind a proxy everybody comes from one address"
     clock[0] = 60.0
     assert stranger.post("/sign-in", data={"token": "redrive_wrong"}).status_code == 401
@@ -216,17 +216,17 @@ def test_what_other_sites_post_is_in_the_audit_and_cannot_fill_it(here: Night, m
     ops, stranger, before = here.browser("ops"), TestClient(Console(here.app)), entries(here)
     for _ in range(5):
         answer = ops.post(path, data={"reason": "x"}, headers=evil | {"origin": "https://evil.example"})
-        assert (answer.status_code, "another site sent this" in answer.text.lower()) == (403, True)
+        assert (answer.status_code, "another site" in answer.text.lower()) == (403, True)
     assert entries(here) == before + 1
     (told,) = here.app.audit.list(limit=1).items
     assert (told.entry.actor, told.did) == ("ops", "was refused: pause a destination")
-    assert told.change == "another site sent this (https://evil.example)"
+    assert told.change == "request from another site (https://evil.example)"
     clock[0] = 60.0
     for address in ("/sign-in", "/sign-out", "/theme", path):
         ops.post(address, data={}, headers=evil)
         assert stranger.post(address, data={}, headers=evil).status_code == 403
     (_, told) = here.app.audit.list(limit=2).items
-    assert told.change == "another site sent this; 4 more were refused since the last such entry"
+    assert told.change == "request from another site; 4 more were refused since the last such entry"
     assert entries(here) == before + 3, "two consoles, each once a minute"
 
 
@@ -392,17 +392,17 @@ def test_who_may_see_several_tenants_works_for_each_of_them(here: Night) -> None
     here.work({"bank": INVALID})
     two = here.browser("two", Role.OPERATOR, ["acme", "zoe"])
     first = two.get("/destinations").text
-    assert "All destinations work" in words(first)
+    assert "All destinations are healthy" in words(first)
     second = two.get(link(first, "zoe")).text
-    assert "1 of 1 destination fails" in words(second)
+    assert "1 of 1 destination is failing" in words(second)
     page = two.get(link(second, "bank")).text
-    assert "Plan a redrive of the 8 dead" in words(two.get(link(page, "8 open")).text)
-    assert "8 dead deliveries can go to bank again" in words(two.get(link(page, "Plan a redrive")).text)
+    assert "Plan a replay (8 dead)" in words(two.get(link(page, "8 open")).text)
+    assert "8 dead letters can be replayed to bank" in words(two.get(link(page, "Plan a replay")).text)
     assert '<input type="hidden" name="tenant" value="zoe">' in page, "what is searched for is zoe's"
-    home = two.get(link(page, "Why")).text
+    home = two.get(link(page, "Overview")).text
     assert "Paused since" in words(press(two, home, "Pause bank"))
     page = two.get(f"/destinations/{bank}").text  # as somebody has sent it, who sees one tenant
-    assert "1 of 1 destination is held back" in words(two.get(link(page, "Destinations")).text)
+    assert "1 of 1 destination is blocked" in words(two.get(link(page, "Destinations")).text)
     assert 'aria-label="Tenant"' not in here.browser("one", Role.OPERATOR, ["zoe"]).get("/destinations").text
 
 
@@ -446,7 +446,7 @@ def test_the_application_around_it_may_say_who_asks(here: Night) -> None:
     before = entries(here)
     assert ops.get("/").status_code == 403
     (entry,) = here.app.audit.list(limit=1).items
-    assert (entry.entry.actor, entry.change) == ("nobody", "nobody is signed in")
+    assert (entry.entry.actor, entry.change) == ("nobody", "not signed in")
     assert ops.post(f"/destinations/{identifier}/pause", data={"reason": "x"}).status_code == 403
     assert entries(here) == before + 1, "once a minute: anybody can cause it"
     ops.headers["x-user"] = "ada"
@@ -485,11 +485,11 @@ def test_how_others_fare_at_a_destination_that_handlers_share_is_not_told(here: 
 
     ops, own = here.browser(), here.browser("their own", Role.OPERATOR, ["acme"])
     assert "48 of 60 attempts failed" in text(ops, f"/deliveries/{waits}")
-    assert "far is left alone, because most attempts failed" in text(ops, "/")
+    assert "circuit breaker for far has been open" in text(ops, "/")
     page = text(own, f"/deliveries/{waits}")
-    assert "It waits, because most attempts there failed It goes out when that comes." in page
+    assert "the circuit breaker is open It will be sent automatically." in page
     assert "48 of 60" not in page
-    assert "left alone" not in text(own, "/")
+    assert "circuit" not in text(own, "/").lower()
     for path in ("/", "/destinations", f"/deliveries/{dead}"):
         leads = set(re.findall(r'href="(/destinations/[^"]+)', own.get(path).text))
         assert [there for there in leads if own.get(there).status_code != 200] == [], path

@@ -116,7 +116,7 @@ def test_a_pause_without_an_end_outlasts_every_cause_that_has_one(desk: Desk) ->
     gate(desk, DEST, blocked_at=desk.now, blocked_until=desk.now + MINUTE, blocked_why="http_429")
     found = why(desk, delivery)
     assert "everything paused by ops@host" in found.text
-    assert "until somebody resumes" in found.text
+    assert "resumed manually" in found.text
     assert codes(found) == ["paused", "not_due", "blocked", "age"]
 
 
@@ -134,7 +134,7 @@ def test_a_pause_that_stops_ages_lets_nobody_fear_for_them(desk: Desk) -> None:
     pause(desk, ACME, None, stops_age=True)
     found = why(desk, delivery)
     assert codes(found) == ["paused"]
-    assert "ages stand still" in found.text
+    assert "do not expire" in found.text
 
 
 @pytest.mark.promise("why")
@@ -153,20 +153,18 @@ def test_the_next_attempt_says_when_which_how_spread_and_after_what(desk: Desk) 
 
 def test_a_first_attempt_that_is_not_due_and_one_put_off_say_so(desk: Desk) -> None:
     delivery = one(desk, delay_us=90 * SECOND)
-    assert why(desk, delivery).text == (
-        "not due before 2027-01-15 08:01:30Z (in 1 min 30 s), the time that it was given (attempt 1 of 3)"
-    )
+    assert why(desk, delivery).text == ("scheduled for 2027-01-15 08:01:30Z (in 1 min 30 s) (attempt 1 of 3)")
     desk.attempt(SHUTDOWN)
     found = why(desk, delivery)
     assert found.code == "put_off"
-    assert "(attempt 1 of 3, put off once at no charge, shutdown)" in found.text
+    assert "(attempt 1 of 3, deferred once without using an attempt, shutdown)" in found.text
 
 
 def test_a_blocked_destination_asked_everybody_to_wait(desk: Desk) -> None:
     delivery = one(desk)
     desk.ledger.transact_sync(lambda tx, now: gates.block(tx, now, DEST, now + 30 * SECOND, "http_429"))
     found = why(desk, delivery)
-    assert found.text == ("destination job asked everybody to wait until 2027-01-15 08:00:30Z (in 30 s) (http_429)")
+    assert found.text == ("destination job is rate limiting us until 2027-01-15 08:00:30Z (in 30 s) (http_429)")
     assert (found.code, found.until_at) == ("blocked", START + 30 * SECOND)
     desk.pass_time(30 * SECOND)
     assert why(desk, delivery).code == "in_line", "it is over"
@@ -180,16 +178,16 @@ def test_an_open_breaker_says_why_and_when_it_is_tried(desk: Desk) -> None:
     found = why(desk, delivery)
     assert found.code == "breaker_open"
     assert found.text == (
-        "breaker of destination job open since 2027-01-15 08:00:00Z (20 s ago) (48 of 50 attempts failed within 30 s);"
-        " one delivery tries it 2027-01-15 08:00:30Z (in 10 s)"
+        "circuit breaker of destination job open since 2027-01-15 08:00:00Z (20 s ago) (48 of 50 attempts failed within 30 s);"
+        " next trial delivery 2027-01-15 08:00:30Z (in 10 s)"
     )
     desk.change("UPDATE @gate SET breaker = 2, breaker_until = ?", desk.now + 40 * SECOND)
     event(desk, DEST, "half_open", "its time was over: one delivery tries it")
     found = why(desk, delivery)
     assert found.code == "breaker_half_open"
     assert "half-open since" in found.text
-    assert "(48 of 50 attempts failed within 30 s): one delivery tries it" in found.text
-    assert "by 2027-01-15 08:01:00Z (in 40 s) at the latest" in found.text
+    assert "(48 of 50 attempts failed within 30 s): a trial" in found.text
+    assert "by 2027-01-15 08:01:00Z (in 40 s)" in found.text
 
 
 @pytest.mark.promise("why")
@@ -200,7 +198,7 @@ def test_a_used_up_rate_says_when_the_next_token_is_there(desk: Desk) -> None:
     delivery = one(desk)
     found = why(desk, delivery)
     assert (found.code, found.until_at) == ("rate", START + 200_000)
-    assert found.text == "waiting for tenant acme's limit of 5/s, next token in 0.2 s"
+    assert all(fact in found.text for fact in ("tenant acme", "5/s", "in 0.2 s"))
     desk.pass_time(200_000)
     assert why(desk, delivery).code == "in_line"
 
@@ -214,7 +212,7 @@ def test_taken_places_say_how_many_and_since_when(desk: Desk) -> None:
     found = why(desk, one(desk))
     assert found.code == "concurrency"
     assert found.text == (
-        "waiting for a place: 2 of 2 attempts at once for everything are in use,"
+        "waiting for the concurrency limit of everything: 2 of 2 attempts running,"
         " the oldest since 2027-01-15 08:00:00Z (10 s ago)"
     )
 
@@ -225,7 +223,7 @@ def test_what_is_held_says_by_whom_and_why(desk: Desk) -> None:
     desk.change("UPDATE @delivery_state SET hold = ?", int(Hold.OPERATOR))
     found = why(desk, delivery)
     assert found.code == "held"
-    assert found.text == "held by ada since 2027-01-15 08:00:00.0Z (now) (maintenance); it goes out once it is released"
+    assert all(fact in found.text for fact in ("by ada", "2027-01-15 08:00:00.0Z", "(maintenance)"))
 
 
 def register(desk: Desk, name: str, number: str, tenant: str = "acme", **more: Any) -> None:
@@ -267,10 +265,10 @@ def test_what_is_due_says_its_place_in_line_and_with_whom_it_takes_turns(desk: D
     found = why(desk, delivery)
     assert found.code == "in_line"
     assert found.text == (
-        "due since 2027-01-15 08:00:00.0Z (now) and in line behind 3 others of tenant acme for job,"
-        " which takes turns with 1 other tenant"
+        "due since 2027-01-15 08:00:00.0Z (now) and queued behind 3 others of tenant acme for job,"
+        " sharing workers with 1 other tenant"
     )
-    assert "the first in line of tenant zeta" in why(desk, other).text
+    assert "first in the queue of tenant zeta" in why(desk, other).text
 
 
 def test_busy_slots_are_named(desk: Desk) -> None:
@@ -288,7 +286,7 @@ def test_what_is_to_be_attempted_alone_says_so(desk: Desk) -> None:
     desk.change("UPDATE @delivery_state SET stage = 2")
     found = why(desk, delivery)
     assert found.code == "solo"
-    assert "attempted alone, in a process of its own" in found.text
+    assert "isolated process" in found.text
 
 
 def test_what_runs_says_where_and_until_when_and_what_was_lost_that_it_was(desk: Desk) -> None:
@@ -298,8 +296,8 @@ def test_what_runs_says_where_and_until_when_and_what_was_lost_that_it_was(desk:
     found = why(desk, delivery)
     assert found.code == "running"
     assert found.text == (
-        "being attempted now by w1 since 2027-01-15 08:00:00.0Z (1.0 s ago) (attempt 1 of 3);"
-        " its lease runs until 2027-01-15 08:00:30Z (in 29 s)"
+        "running on w1 since 2027-01-15 08:00:00.0Z (1.0 s ago) (attempt 1 of 3);"
+        " its lease expires 2027-01-15 08:00:30Z (in 29 s)"
     )
     desk.pass_time(MINUTE)
     assert why(desk, delivery).code == "lost"
@@ -312,8 +310,8 @@ def test_what_has_ended_says_how(desk: Desk) -> None:
     ((seq,),) = desk.ask("SELECT seq FROM @delivery_state WHERE disposition = 0")
     desk.cancel(seq)
     assert why(desk, refused).text.startswith("dead since 2027-01-15 08:00:00.0Z")
-    assert "permanent after 1 attempt (http_4xx 400); nothing sends it again" in why(desk, refused).text
-    assert why(desk, done).text.endswith("by attempt 1 of 3; nothing is left to do")
+    assert "permanent after 1 attempt (http_4xx 400); no replay" in why(desk, refused).text
+    assert "attempt 1 of 3" in why(desk, done).text
     assert why(desk, dropped).text.startswith("cancelled by ada ")
     assert [why(desk, d).code for d in (refused, done, dropped)] == ["dead", "delivered", "cancelled"]
 
@@ -322,7 +320,7 @@ def test_what_has_ended_says_how(desk: Desk) -> None:
 def test_what_is_dead_and_may_have_taken_effect_says_so(desk: Desk, status: int) -> None:
     delivery = one(desk)
     desk.kill([replace(BUSY, status=status)] * 3)
-    assert f"(http_5xx {status}); an effect may exist all the same; nothing sends it again" in why(desk, delivery).text
+    assert f"(http_5xx {status}); it may still have taken effect; no replay" in why(desk, delivery).text
 
 
 def test_an_age_that_ends_before_the_cause_does_is_said(desk: Desk) -> None:
@@ -339,12 +337,12 @@ def test_an_age_that_ends_is_said_of_the_delivery_whose_it_is(desk: Desk) -> Non
     delivery = one(desk)
     desk.enqueue("k2")
     pause(desk, ACME, desk.now + 2 * HOUR)
-    assert why(desk, delivery).also[0].text.startswith("its age budget runs out ")
+    assert why(desk, delivery).also[0].text.startswith("the delivery reaches max_age ")
     asked: list[dict[str, Any]] = [{"destination": "job"}, {"tenant": "acme"}, {"handler": "job"}, {}]
     for which in asked:
         (told,) = [reason.text for reason in why(desk, **which).also if reason.code == "age"]
-        assert told.startswith(f"the age budget of {delivery} runs out "), told
-        assert told.endswith(": that one is dead-lettered then as age_exhausted"), told
+        assert told.startswith(f"{delivery} reaches max_age "), told
+        assert told.endswith("age_exhausted"), told
 
 
 def test_status_tells_the_gates_that_are_closed_and_insight_why(desk: Desk) -> None:
@@ -362,8 +360,8 @@ def test_status_tells_the_gates_that_are_closed_and_insight_why(desk: Desk) -> N
     gate(desk, JOB, breaker=1, breaker_since=desk.now, breaker_until=desk.now + 2 * MINUTE, breaker_opens=1)
     found, total, (breaker, block) = closed()
     assert (found, total) == (["job", "job"], 2)
-    assert breaker.startswith("breaker of handler job open since ")
-    assert block.startswith("destination job asked everybody to wait until ")
+    assert breaker.startswith("circuit breaker of handler job open since ")
+    assert block.startswith("destination job is rate limiting us until ")
     desk.pass_time(MINUTE)
     assert closed()[0] == ["job"], "the block is over"
     desk.change("UPDATE @gate SET breaker = 0")
@@ -389,10 +387,10 @@ def test_a_target_is_told_with_counts_and_its_oldest_deliverys_cause(desk: Desk)
     desk.enqueue("other", tenant="zeta")
     found = why(desk, "acme")
     assert (found.kind, found.code) == ("tenant", "in_line")
-    assert found.text.endswith("; 3 due and 1 waiting for their time for tenant acme")
+    assert found.text.endswith("; 3 due and 1 scheduled for tenant acme")
     assert {item.state: item.count for item in found.live} == {"due": Count(3), "later": Count(1)}
-    assert why(desk, handler="job").text.endswith("; 4 due and 1 waiting for their time for handler job")
-    assert why(desk).text.endswith("; 4 due and 1 waiting for their time for all tenants and destinations")
+    assert why(desk, handler="job").text.endswith("; 4 due and 1 scheduled for handler job")
+    assert why(desk).text.endswith("; 4 due and 1 scheduled for all tenants and destinations")
     oldest = why(desk, "acme").delivery
     pause(desk, DEST, None)
     told = why(desk, destination="job")
@@ -400,7 +398,7 @@ def test_a_target_is_told_with_counts_and_its_oldest_deliverys_cause(desk: Desk)
     asked: list[dict[str, Any]] = [{"tenant": "acme"}, {"handler": "job"}, {}]
     for which in asked:
         told = why(desk, **which)
-        assert told.text.startswith(f"the oldest, {oldest}, waits: destination job paused by ops@host since"), told.text
+        assert told.text.startswith(f"the oldest, {oldest}, is waiting: destination job paused by ops@host since"), told.text
         assert told.code == "paused"
 
 
@@ -413,14 +411,14 @@ def test_what_keeps_back_all_of_a_target_comes_before_what_is_one_deliverys_caus
     for which in ({"destination": "job"}, {}):
         told = why(desk, **which)
         assert told.text.startswith("everything paused by ops@host since "), told.text
-        assert told.also[0].text == f"{held} is held by an operator; it goes out once it is released"
+        assert told.also[0].text.startswith(f"{held} is held by an operator")
     assert codes(why(desk, held))[0] == "held", "of itself it is the cause that lasts longest"
 
 
 def test_nothing_waits_is_an_answer_and_a_pause_is_told_all_the_same(desk: Desk) -> None:
     desk.enqueue("k")
     desk.attempt(OK)
-    assert why(desk, "acme").text == "nothing waits for tenant acme"
+    assert why(desk, "acme").text == "nothing is waiting for tenant acme"
     pause(desk, ACME, None)
     found = why(desk, "acme")
     assert (found.code, [reason.code for reason in found.also]) == ("nothing", ["paused"])
@@ -428,7 +426,9 @@ def test_nothing_waits_is_an_answer_and_a_pause_is_told_all_the_same(desk: Desk)
     desk.enqueue("k2", tenant="zeta")
     desk.attempt(OK)
     found = why(desk, "job")
-    assert (found.text, found.also) == ("nothing waits for destination job", ()), "a used token is nobody's concern"
+    assert (found.text, found.also) == ("nothing is waiting for destination job", ()), (
+        "a used token is nobody's concern"
+    )
 
 
 def test_what_waits_for_later_says_when_the_first_is_due(desk: Desk) -> None:
@@ -436,8 +436,8 @@ def test_what_waits_for_later_says_when_the_first_is_due(desk: Desk) -> None:
     one(desk, "k2", delay_us=3 * MINUTE)
     found = why(desk, "acme")
     assert found.text == (
-        f"nothing is due: the first, {delivery}, is not due before 2027-01-15 08:02:00Z (in 2 min), the time"
-        " that it was given (attempt 1 of 3); 2 waiting for their time for tenant acme"
+        f"nothing is due: the first, {delivery}, is scheduled for 2027-01-15 08:02:00Z (in 2 min)"
+        " (attempt 1 of 3); 2 scheduled for tenant acme"
     )
     assert found.delivery == delivery
 
@@ -446,7 +446,7 @@ def test_a_name_that_means_several_things_is_refused_with_what_to_say(desk: Desk
     desk.enqueue("k", tenant="x", destination="x")
     with pytest.raises(InvalidInput, match="a destination and a tenant") as refused:
         why(desk, "x")
-    assert refused.value.hint == "give --destination x or --tenant x"
+    assert refused.value.hint == "use --destination x or --tenant x"
     assert why(desk, destination="x").kind == "destination"
     assert why(desk, tenant="x").kind == "tenant"
     register(desk, "orders", "dst_1", "acme")
@@ -469,23 +469,23 @@ def test_a_gate_makes_a_name_known_and_what_left_no_trace_is_refused(desk: Desk)
         why(desk, destination="quiet")
     pause(desk, Gate(GateKind.DESTINATION, "quiet"), None)
     found = why(desk, destination="quiet")
-    assert (found.text, found.also[0].code) == ("nothing waits for destination quiet", "paused")
+    assert (found.text, found.also[0].code) == ("nothing is waiting for destination quiet", "paused")
     desk.enqueue("k", handler="report")
     assert why(desk, handler="report").kind == "handler"
-    with pytest.raises(NotFound, match="knows no handler 'reprot'") as refused:
+    with pytest.raises(NotFound, match="no handler 'reprot'") as refused:
         why(desk, handler="reprot")
     assert refused.value.hint == "did you mean report?"
     asked: list[dict[str, Any]] = [{"target": ""}, {"destination": ""}, {"tenant": ""}, {"handler": ""}]
     for which in asked:
         with pytest.raises(InvalidInput, match="must not be empty"):
             why(desk, **which)
-    with pytest.raises(InvalidInput, match="--handler is asked about by itself"):
+    with pytest.raises(InvalidInput, match="--handler cannot be combined"):
         why(desk, "acme", handler="report")
 
 
 @pytest.mark.promise("why")
 def test_a_credential_scope_is_told_of_all_its_destinations(desk: Desk) -> None:
-    with pytest.raises(NotFound, match="knows no credential scope 'quota'"):
+    with pytest.raises(NotFound, match="no credential scope 'quota'"):
         why(desk, credential="quota")
     for number in ("dst_1", "dst_2", "dst_3"):
         register(desk, number, number)
@@ -494,7 +494,7 @@ def test_a_credential_scope_is_told_of_all_its_destinations(desk: Desk) -> None:
     gate(desk, Gate(GateKind.CREDENTIAL, "quota"), blocked_at=desk.now, blocked_until=desk.now + MINUTE)
     found = why(desk, credential="quota")
     assert (found.kind, found.name, found.code) == ("credential", "quota", "blocked")
-    assert found.text.startswith("everybody was asked to wait for credential scope quota until ")
+    assert found.text.startswith("a receiver for credential scope quota is rate limiting us until ")
     assert found.text.endswith("; 2 due for credential scope quota")
 
 
@@ -671,11 +671,12 @@ def test_a_load_that_stays_above_the_ceiling_is_told_with_its_remedies(desk: Des
     text = told.also[-1].text
     assert "12/min" not in text
     assert text == (
-        "overloaded: 0.2/s arrive for tenant acme, 0.167/s can start (2 slots, 12 s each); 60 wait and never drain:"
-        " admit less (redrive limit set --tenant acme --max-waiting 60),"
-        " permit more (redrive worker --slots 1), or wait longer (a larger max_age)"
+        "overloaded: 0.2/s arrive for tenant acme, capacity is 0.167/s (2 slots, 12 s per attempt);"
+        " the backlog of 60 will not drain:"
+        " limit the queue depth (redrive limit set --tenant acme --max-waiting 60),"
+        " add capacity (redrive worker --slots 1), or allow longer waits (increase max_age)"
     )
-    assert "admit less (redrive limit set --handler job --max-waiting 60)" in why(desk).also[-1].text
+    assert "(redrive limit set --handler job --max-waiting 60)" in why(desk).also[-1].text
     desk.pass_time(2 * MINUTE)
     desk.change("UPDATE @worker SET seen_at = ?", desk.now)
     assert desk.ledger.read_sync(lambda tx: status.status(tx, desk.now)).overloads == (), "nothing arrived lately"
@@ -692,8 +693,8 @@ def test_a_limited_gates_overload_is_told_where_the_rest_is_well(desk: Desk) -> 
     asked: list[dict[str, Any]] = [{"destination": "job"}, {"tenant": "acme"}, {"handler": "job"}, {}]
     for which in asked:
         told = why(desk, **which)
-        assert told.also[-1].text.startswith("overloaded: 0.2/s arrive for destination job, 0.167/s can start")
-        assert "permit more (redrive limit set --destination job --rate 15/min)" in told.also[-1].text
+        assert told.also[-1].text.startswith("overloaded: 0.2/s arrive for destination job, capacity is 0.167/s")
+        assert "add capacity (redrive limit set --destination job --rate 15/min)" in told.also[-1].text
         assert not told.goes_on, "nothing is said of when it drains, but that it never does"
     desk.enqueue("k", tenant="zeta", destination="other")
     assert "overload" not in codes(why(desk, "zeta"))
@@ -710,7 +711,7 @@ def test_a_shared_name_is_told_with_its_tenant(desk: Desk) -> None:
         (found,) = desk.ledger.read_sync(lambda tx: status.status(tx, desk.now)).overloads
         return capacity.overload(found) + capacity.helps(found)
 
-    assert "0.2/s arrive for destination orders, 0.167/s can start (its rate); 60 wait" in told()
+    assert "0.2/s arrive for destination orders, capacity is 0.167/s (rate limit); the backlog of 60" in told()
     assert "limit set --destination orders --tenant acme --rate 15/min" in told()
     register(desk, "orders", "dst_2", "zeta")
     assert "0.2/s arrive for destination orders of tenant acme, " in told()

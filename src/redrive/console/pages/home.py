@@ -280,10 +280,8 @@ def _kept_back(visit: Visit, worst: Standing, found: Situation) -> Headline:
     now = found.now_at
     since = "" if worst.since_at is None else f" since {minute(worst.since_at, now)}"
     stands = f"{visit.called(worst.destination)} {_STANDS[worst.does]}{since}"
-    if worst.waits:
-        title = f"{waiting(worst)}: {stands}"
-    else:
-        title = f"{stands} and has {plural(worst.total, 'dead letter')}"
+    dead = plural(worst.total, "dead letter")
+    title = f"{waiting(worst)}: {stands}" if worst.waits else f"{stands} and has {dead}"
     until = "" if worst.until_at is None else f", until {minute(worst.until_at, now)}"
     by = "Paused by " if worst.does is Does.PAUSED else ""
     why = f"{by}{worst.why}{until}. " if worst.why else ""
