@@ -102,7 +102,7 @@ def recover(here: Night, album: Album, first: Page, second: Page) -> None:
     album.take(first, "index", "1-why")
     ops.press("Pause accounting")
     here.desk.pass_time(6 * MINUTE)
-    settings = {"tenant": "harbour", "actor": "ops@example.com", "reason": "they have replaced it"}
+    settings = {"tenant": "harbour", "actor": "ops@example.com", "reason": "the receiver issued a new one"}
     here.app.destinations.rotate_secret("accounting", "env:ACCOUNTING_SECRET_2", overlap_us=24 * HOUR, **settings)
     here.desk.pass_time(MINUTE)
     here.tested("accounting", "ops@example.com")

@@ -316,7 +316,7 @@ def test_a_list_goes_on_though_retention_has_taken_the_last_that_was_shown(
     made.desk.pass_time(3 * DAY)
     assert made.app.operations.purge(RetentionRules(delivered=DAY), actor="ops").delivered == 3
     assert [one["id"] for one in ada.get("/deliveries", after=page["next"])["items"]] == dead[::-1]
-    older = made.browser("own", Role.VIEWER, ["acme"]).get(link(shown, "Older ones")).text
+    older = made.browser("own", Role.VIEWER, ["acme"]).get(link(shown, "Older")).text
     assert all(one in older for one in dead)
     nobodys = f"dlv_{MISSING}"
     for mark in ("", ".0", ".0123456789abcdef"):

@@ -165,7 +165,7 @@ def test_why_and_status_tell_of_what_is_dead(folder: Path) -> None:
     app.close()
     for asked in (["billing"], ["--tenant", "acme"], ["--handler", "bill"], []):
         said = ok("why", *asked).out
-        assert "3 deliveries are dead, for permanent" in said, said
+        assert "3 deliveries are dead, with cause permanent" in said, said
         assert "redrive dead list" in said
         told = ok("why", *asked, "-o", "json").json
         assert (told["code"], [one["code"] for one in told["also"]]) == ("nothing", ["dead"]), "as 0.3.0 said it"

@@ -250,7 +250,7 @@ def sweeps(far: Far) -> None:
 def fleet(far: Far) -> None:
     assert "deliveries" in far("doctor").out
     assert "Jain" in far("figures", "--window", "1h").out
-    assert "nothing waits for tenant default" in far("why", "--tenant", "default").out
+    assert "nothing is waiting for tenant default" in far("why", "--tenant", "default").out
     assert "delivered=90d" in far("status").out
     assert "due" in far("status", "--due").out
     far("worker", "list")

@@ -161,7 +161,7 @@ def test_a_release_is_halted_slowed_and_ended(shop: Path) -> None:
     assert redrive in ok("release", "halt", "--all", "--reason", "wrong one").err
     told = ok("delivery", "timeline", one, "-o", "json").json["explanation"]
     assert f"not attempted again, since {redrive} is halted: wrong one; what comes next: redrive why {one}" in told
-    assert "it goes out again once that is resumed" in ok("why", one).out
+    assert "resume the replay" in ok("why", one).out
     assert "halted by" in run("release", "report", redrive).err
     assert "is faster than" in run("release", "resume", redrive, "--reason", "right after all", "--rate", "1000/s").err
     ok("release", "resume", redrive, "--reason", "right after all", "--rate", "1/s")

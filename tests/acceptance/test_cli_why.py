@@ -204,9 +204,8 @@ def test_status_and_why_tell_a_load_above_the_ceiling_with_its_remedies(ledger: 
         # Five at once would be enough; one at once, a minute each, is not.
         worker(app, 5, report=WorkerReport((), (), claims=1, attempts=1, busy_us=MINUTE))
     first, *facts = ok("status").out.splitlines()
-    told = "overloaded: 2.4/min arrive for handler work, capacity is 1/min (max concurrency 1, 1 min per attempt);"
-        " the backlog of 12"
-    assert first.startswith(told), first
+    told = "overloaded: 2.4/min arrive for handler work, capacity is 1/min (max concurrency 1, 1 min per attempt)"
+    assert first.startswith(f"{told}; the backlog of 12"), first
     commands = re.findall(r"\(redrive (.+?)\)", first)
     assert commands == ["limit set --handler work --max-waiting 12", "limit set --handler work --concurrency 3"]
     assert "max_age" in first

@@ -366,7 +366,7 @@ def test_a_few_go_out_at_one_press(here: Night) -> None:
     assert "to portal is running" in words(running)
     here.release()
     report = text(ops, "/redrives/" + here.app.plans.list()[0].id)
-    assert "Done: 3 of 3 were delivered From" in report
+    assert "Done: 3 of 3 were delivered Started" in report
     assert "No action needed" in report
 
 
@@ -398,7 +398,7 @@ def test_a_refused_form_keeps_what_was_filled_in_and_stands_on_its_own_page(here
     assert 'value="a corrected table"' in page
     leads_on(page, f"/redrives/new?destination={identifier}&until=")
     (entry,) = here.app.audit.list(limit=1).items
-    assert entry.did == "was refused: plan a replay"
+    assert entry.did == "was refused: plan a redrive"
     assert "to portal is running" in words(press(ops, page, "Replay 3", rate="9"))
 
 
@@ -972,7 +972,7 @@ def test_a_paused_destination_is_tested_and_says_whether_it_works(here: Night) -
             here.desk.pass_time(SECOND)
             server.answers["/shop"] = 503
             page = press(ops, page, "Send a test event")
-            assert "now: failed: status 503 after" in words(page)
+            assert "now. Failed: status 503 after" in words(page)
             assert "until resumed" in words(page)
             plan = f"/redrives/new?destination={shop.destination_id}"
             for path in (f"/destinations/{shop.destination_id}", plan):

@@ -95,7 +95,7 @@ def test_what_is_pressed_after_a_session_has_ended_is_not_done_says_so_and_can_b
     action, filled = form(home, "Halt")
     late = ops.post(action, data=filled)
     assert late.status_code == 401
-    assert "not signed in Your request to halt a replay was not carried out" in words(late.text)
+    assert "not signed in Your request to halt a redrive was not carried out" in words(late.text)
     again, kept = form(late.text, "Sign in and submit")
     assert (again, kept) == (action, filled)
     wrong = ops.post(again, data=kept | {"token": "redrive_wrong"})
@@ -446,7 +446,7 @@ def test_the_application_around_it_may_say_who_asks(here: Night) -> None:
     before = entries(here)
     assert ops.get("/").status_code == 403
     (entry,) = here.app.audit.list(limit=1).items
-    assert (entry.entry.actor, entry.change) == ("nobody", "not signed in")
+    assert (entry.entry.actor, entry.change) == ("nobody", "nobody is signed in")
     assert ops.post(f"/destinations/{identifier}/pause", data={"reason": "x"}).status_code == 403
     assert entries(here) == before + 1, "once a minute: anybody can cause it"
     ops.headers["x-user"] = "ada"

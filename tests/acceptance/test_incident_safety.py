@@ -38,7 +38,7 @@ def test_consent_does_not_survive_a_wider_filter(here: Night) -> None:
     here.work(UNSURE)
     ops = here.browser()
     included = link(ops.get(f"/redrives/new?destination={bank}").text, "Include the 3")
-    action, fields = form(ops.get(included).text, "Send 3")
+    action, fields = form(ops.get(included).text, "Replay 3")
     fields["reason"] = "checked"
     for other in ("all", shop):
         assert "seen-plan" not in ops.get(included.replace(bank, other)).text

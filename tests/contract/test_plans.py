@@ -208,7 +208,7 @@ def test_what_was_cancelled_is_left_out(desk: Desk) -> None:
     assert (found.selected, found.left_out) == (1, {"closed": 1})
     plan = Plans(desk.ledger).create(of(cancelled, dead), reason="mended", pacing=FAST, start=True)
     assert plan.selected == 1
-    assert Insight(desk.ledger).why(dead).text.endswith(f"; {plan.id} brings it back in its turn")
+    assert Insight(desk.ledger).why(dead).text.endswith(f"{plan.id}, which is running")
 
 
 def test_a_selection_of_no_deliveries_is_refused_and_not_one_of_all() -> None:

@@ -126,10 +126,10 @@ def minute(us: int, now: int) -> str:
 
 
 def ago(us: int, now: int) -> str:
-    """Format a time as ``21 min ago``, ``in 51 s`` or ``now``."""
+    """Format a time as ``21 min ago``, ``in 51 s`` or ``just now``."""
     away = abs(us - now)
     if away < 1_000_000:
-        return "now"
+        return "now" if us > now else "just now"
     return f"in {distance(away)}" if us > now else f"{distance(away)} ago"
 
 

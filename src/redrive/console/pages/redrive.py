@@ -202,8 +202,8 @@ def headline(visit: Visit, view: RedriveView) -> Headline:
             "halt", "bad", title, f"{sentence(view.decided_why or '')}. No more dead letters will be sent.{under}"
         )
     ended = view.ended_at or now
-    began = f"From {clock(view.started_at, now)} to " if view.started_at is not None else "At "
-    lead = f"{began}{clock(ended, now)}, {ago(ended, now)}."
+    began = f"Started at {clock(view.started_at, now)} and ended at " if view.started_at is not None else "Ended at "
+    lead = f"{began}{clock(ended, now)} ({ago(ended, now)})."
     if standing is State.DONE:
         title = f"Done: {progress.delivered:,} of {progress.selected:,} were delivered"
         title += f", {progress.failed:,} failed again" if progress.failed else ""
