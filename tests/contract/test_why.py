@@ -178,8 +178,8 @@ def test_an_open_breaker_says_why_and_when_it_is_tried(desk: Desk) -> None:
     found = why(desk, delivery)
     assert found.code == "breaker_open"
     assert found.text == (
-        "circuit breaker of destination job open since 2027-01-15 08:00:00Z (20 s ago) (48 of 50 attempts failed within 30 s);"
-        " next trial delivery 2027-01-15 08:00:30Z (in 10 s)"
+        "circuit breaker of destination job open since 2027-01-15 08:00:00Z (20 s ago)"
+        " (48 of 50 attempts failed within 30 s); next trial delivery 2027-01-15 08:00:30Z (in 10 s)"
     )
     desk.change("UPDATE @gate SET breaker = 2, breaker_until = ?", desk.now + 40 * SECOND)
     event(desk, DEST, "half_open", "its time was over: one delivery tries it")
@@ -398,7 +398,7 @@ def test_a_target_is_told_with_counts_and_its_oldest_deliverys_cause(desk: Desk)
     asked: list[dict[str, Any]] = [{"tenant": "acme"}, {"handler": "job"}, {}]
     for which in asked:
         told = why(desk, **which)
-        assert told.text.startswith(f"the oldest, {oldest}, is waiting: destination job paused by ops@host since"), told.text
+        assert told.text.startswith(f"the oldest, {oldest}, is waiting: destination job paused by ops@host since")
         assert told.code == "paused"
 
 

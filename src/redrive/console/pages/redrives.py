@@ -82,7 +82,7 @@ def checks(visit: Visit, found: Survey, second: bool) -> Iterator[Check]:
             "deployed": "New version deployed",
             "restarted": "Workers restarted",
         }.get(one.name, one.name)
-        yield Check(icon, tone, name if one.ok else "Still failing", sentence(dated(one.text, visit.now)))
+        yield Check(icon, tone, name if one.ok else "Not fixed yet", sentence(dated(one.text, visit.now)))
     if not found.evidence:
         yield Check(
             "todo",
