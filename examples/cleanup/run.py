@@ -2,8 +2,8 @@
 
     python examples/cleanup/run.py [--only sqlite|postgres] [--to build]
 
-Every command is shown as it is typed. In one tenant an invoice refers to a note that should go: the others are cleaned,
-and that one once the reference is declared.
+Each command is printed before it runs. One expired note is blocked by an invoice line that refers to it. The second
+sweep deletes both, after the policy declares invoice lines as children.
 """
 
 from __future__ import annotations
@@ -110,7 +110,7 @@ def redrive(*arguments: str, expected: int = 0) -> str:
 
 
 def sweep(page: Path) -> None:
-    at = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    at = (datetime.now(UTC) - timedelta(minutes=1)).strftime("%Y-%m-%dT%H:%M:%SZ")
     redrive("init")
     redrive("retention", "install")
     redrive("retention", "check")
@@ -123,8 +123,7 @@ def sweep(page: Path) -> None:
     with Path("redrive.toml").open("a") as file:
         file.write('children = [{ table = "invoice_line", column = "viewing_note_id" }]\n')
     print('children = [{ table = "invoice_line", column = "viewing_note_id" }]')
-    chosen = ("--handler", "cleanup", "--tenant", "northgate", "--reason", "its lines are declared")
-    redrive("replay", *chosen, "--yes", "--wait", "0s", expected=8)  # not over: a worker has to do it
+    name = redrive("sweep", "run", "notes").partition(": ")[0]
     redrive("worker", "--burst")
     redrive("sweep", "report", name)
     redrive("sweep", "verify", name)

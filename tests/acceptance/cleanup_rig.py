@@ -117,6 +117,19 @@ class Shop:
             for statement in statements:
                 db.execute(sa.text(statement))
 
+    def refuse_notes_with_lines(self) -> None:
+        """Add a trigger that rejects the deletion of a note while ``note_line`` has a row for it."""
+        has_lines = "EXISTS (SELECT 1 FROM note_line WHERE note_id = OLD.id)"
+        trigger = "CREATE TRIGGER refuse BEFORE DELETE ON note"
+        if self.engine.name == "sqlite":
+            self.do(f"{trigger} WHEN {has_lines} BEGIN SELECT RAISE(ABORT, 'has_lines'); END")
+            return
+        self.do(
+            f"CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN IF {has_lines} THEN "
+            "RAISE check_violation USING CONSTRAINT = 'has_lines', DETAIL = OLD.id; END IF; RETURN OLD; END $$",
+            f"{trigger} FOR EACH ROW EXECUTE FUNCTION refuse()",
+        )
+
     def count(self, table: str) -> int:
         """How many rows a table has. Keeps nobody waiting."""
         with self.engine.connect().execution_options(reads=True) as db:

@@ -43,7 +43,8 @@ def test_receipts_have_an_hmac_of_the_ids_which_nobody_guesses_without_the_key(s
 
 @pytest.mark.promise("sweep-report")
 def test_a_report_has_the_versions_of_policy_and_holds_the_failures_and_the_time(shop: Shop) -> None:
-    shop.do("CREATE TABLE note_line (id INTEGER PRIMARY KEY, note_id INTEGER REFERENCES note (id))")
+    shop.do("CREATE TABLE note_line (id INTEGER PRIMARY KEY, note_id INTEGER)")
+    shop.refuse_notes_with_lines()
     shop.do("CREATE INDEX note_line_note ON note_line (note_id)")
     acme, bad = shop.add("acme", 200, 3), shop.add("northgate", 200, 4)
     shop.do("INSERT INTO legal_hold (tenant_id, note_id) VALUES ('acme', -1)")
@@ -66,7 +67,7 @@ def test_a_report_has_the_versions_of_policy_and_holds_the_failures_and_the_time
     assert all(
         word in table for word in ("FAILED", "HOLD VERSION", "TOOK", f"policy version {version}; it is not done yet")
     )
-    shop.do("DROP TABLE note_line")
+    shop.do("DELETE FROM note_line")
     run("replay", told["northgate"]["delivery"], "--reason", "its lines are gone", "--yes", "--wait", "0s")
     work()
     report = ok("sweep", "report", SWEEP, "-o", "json").json
@@ -156,7 +157,8 @@ def test_a_tenant_that_is_gone_is_told_from_one_without_old_rows(shop: Shop) -> 
 def test_nothing_of_rows_credentials_or_urls_is_kept(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
     own = {"note", "note_line", "legal_hold"}
     shop.do("ALTER TABLE note ADD COLUMN body TEXT", "ALTER TABLE legal_hold ADD COLUMN reason TEXT")
-    shop.do("CREATE TABLE note_line (id INTEGER PRIMARY KEY, body TEXT, note_id INTEGER REFERENCES note (id))")
+    shop.do("CREATE TABLE note_line (id INTEGER PRIMARY KEY, body TEXT, note_id INTEGER)")
+    shop.refuse_notes_with_lines()
     shop.do("CREATE INDEX note_line_note ON note_line (note_id)")
     with shop.engine.begin() as db:
         at = sa.text("INSERT INTO note VALUES (:id, :tenant, '2020-01-01 00:00:00+00:00', 'planted-body')")

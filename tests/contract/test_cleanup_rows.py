@@ -135,7 +135,7 @@ def test_numbers_count_what_the_policy_says(sqlite: tuple[sa.Engine, str], unit:
         ("uuid", "uuid", "timestamptz", "2026-02-22 01:59:59.999999Z", "2026-02-22 02:00Z"),
         ("text", "integer", "timestamp", "2026-02-22 01:59:59", "2026-02-22 02:00"),
         ("bigint", "varchar(36)", "date", "2026-02-21", "2026-02-22"),
-        ("smallint", "smallint", "timestamptz", "-infinity", "infinity"),
+        ("smallint", "smallint", "timestamptz", "1971-01-01", "infinity"),
     ],
 )
 def test_postgresql_types(database: str, key: str, tenant: str, age: str, before: str, after: str) -> None:
@@ -164,7 +164,7 @@ def test_postgresql_types(database: str, key: str, tenant: str, age: str, before
 def test_a_type_that_would_be_misread_is_refused(database: str) -> None:
     engine = sa.create_engine(database.replace("postgresql:", "postgresql+psycopg:"))
     with engine.begin() as db:
-        db.execute(sa.text("CREATE TABLE note (id bigint PRIMARY KEY, tenant char(9), age timestamptz)"))
+        db.execute(sa.text("CREATE TABLE note (id bigint PRIMARY KEY, tenant real, age timestamptz)"))
     engine.dispose()
-    with pytest.raises(ConfigError, match=r"note\.tenant cannot be used: it is CHAR"):
+    with pytest.raises(ConfigError, match=r"note\.tenant cannot be used: it is REAL"):
         old(database)

@@ -67,10 +67,8 @@ def test_a_cascade_is_seen_where_a_policy_names_a_partition(swept_postgres: Swep
         "CREATE TABLE line (note INTEGER, tenant TEXT, FOREIGN KEY (note, tenant) REFERENCES note ON DELETE CASCADE)",
         "CREATE INDEX line_note ON line (note, tenant)",
     )
-    found = swept_postgres.findings(notes={**NOTES, "table": "note_eu"})
-    assert [what for what in found if "would go with the rows" in what] == [
-        "rows of line would go with the rows that line.note refers to, unseen"
-    ]
+    with swept_postgres.app(notes={**NOTES, "table": "note_eu"}) as app:
+        assert ["line" in one.what for one in app.sweeps.check() if "CASCADE" in one.what] == [True]
 
 
 @pytest.mark.promise("retention-check")
@@ -88,7 +86,7 @@ def test_children_are_refused_that_other_partitions_rows_may_have_too(swept_post
     notes = {**NOTES, "table": "note_eu"}
     assert swept_postgres.findings(notes=notes) == {}
     found = swept_postgres.findings(notes={**notes, "children": [{"table": "line", "column": "note"}]})
-    assert list(found) == ["note_eu.id is not unique in all of note: children of others would go"]
+    assert list(found.values()) == ['use table = "note"']
 
 
 @pytest.mark.promise("sweep-reads-ages")

@@ -1,4 +1,5 @@
-"""Cleanup sweeps: delete expired rows from an application's tables, except rows under a legal hold.
+"""Cleanup sweeps: delete expired rows from an application's tables, subject to legal holds.
 
-To see how a row is chosen, read `policy` (the options), `holds` and `rows` (the SQL), and `batch` (the transaction).
+`options` parses a `policy`. `schema` resolves it against the live database into a `graph` of tables. `conditions` turns
+the graph into SQL predicates, `rows` builds statements from them, and `batch` runs those in one transaction.
 """

@@ -1,8 +1,7 @@
-"""Admission: a sweep becomes partitions, each a delivery of its own.
+"""Admission: divide a sweep into partitions, and enqueue one delivery for each.
 
-A partition is first listed in the swept database, and then put on the ledger. A sweep may be admitted many times, by
-several processes, and through crashes: no partition is listed twice, and to put one on the ledger again changes
-nothing, since it has the same key. So a sweep is one set of partitions.
+A partition is first listed in the swept database and then enqueued on the ledger. Both steps are idempotent, so a sweep
+has one set of partitions even if several processes admit it or one of them crashes.
 """
 
 from __future__ import annotations
@@ -35,22 +34,22 @@ from redrive.ledger.times import span
 
 HANDLER: Final = CLEANUP
 FIRST: Final = 50
-"""Tenants whose rows are looked at in the first transaction. If that is quick, the next ones look at more."""
+"""Tenants examined in the first transaction. Later transactions adapt to the measured time."""
 LISTS_S: Final = 0.25
-"""How long such a transaction is meant to take: on SQLite nobody else writes meanwhile."""
+"""Target duration of a listing transaction, which blocks other writers on SQLite."""
 CHUNK: Final = 1000
-"""Tenants that are looked at, and partitions that are put on the ledger, in one transaction."""
+"""Maximum tenants examined, and partitions enqueued, per transaction."""
 BORDERS: Final = 100
-"""Partitions of one tenant that are listed in one transaction, at most: each is found by counting its rows."""
+"""Maximum partitions of one tenant listed per transaction. Each requires a scan of its rows."""
 AHEAD: Final = 5 * MINUTE
-"""How far two clocks that are right may be apart."""
+"""Tolerated clock skew between the ledger and the swept database."""
 DIVIDED: Final = "divided"
 """``SWEEP.listed`` of a sweep that the application divides: all of its partitions are listed when it begins."""
 
 
 @dataclass(frozen=True)
 class Partition:
-    """One delivery to make."""
+    """A partition to enqueue."""
 
     policy: str
     sweep: str
@@ -58,16 +57,16 @@ class Partition:
     round: int
     tenant: str
     name: str | None = None
-    """What the application's own division calls it."""
+    """The key that the policy's ``divide`` function gave it."""
 
     @cached_property
     def key(self) -> str:
-        """What the delivery's ID is derived from."""
+        """The delivery's idempotency key."""
         return f"{self.sweep}/{self.name or self.number}" + (f"/{self.round}" if self.round else "")
 
     @cached_property
     def label(self) -> str:
-        """The tenant's name on the ledger: its own, unless the ledger takes no such name."""
+        """The tenant's name on the ledger, hashed if it is not a valid label."""
         try:
             return check_label(self.tenant, "tenant")
         except InvalidInput:
@@ -80,21 +79,21 @@ class Partition:
 
     @property
     def delivery(self) -> str:
-        """The same as text."""
+        """The delivery's ID as text."""
         return identity.to_text("dlv", self.id)
 
 
 Queue = Callable[[Sequence[Partition]], object]
-"""Puts partitions on the ledger; the same ones again change nothing."""
+"""Enqueues partitions idempotently."""
 
 
 def sweep_id(policy: str, due_at: int) -> str:
-    """A sweep's name: ``notes:2026-08-21T02:00Z``."""
+    """Return a sweep's ID, such as ``notes:2026-08-21T02:00Z``."""
     return f"{policy}:{instant(due_at)}"
 
 
 def admit(target: Target, policy: RetentionPolicy, due_at: int, now: Callable[[], int], queue: Queue) -> str:
-    """Admit a sweep, or what is left of it; its ID. Blocks, in flat memory."""
+    """Admit a sweep, or finish an interrupted admission, and return its ID. Blocks, and uses constant memory."""
     sweep, rows = sweep_id(policy.name, due_at), target.rows(policy)
     before, found, many = 0, list[Partition](), FIRST
     with target.writing(lock_ms=PATIENT_MS, statement_ms=LONG_MS, idle_ms=LONG_MS) as db:
@@ -104,7 +103,7 @@ def admit(target: Target, policy: RetentionPolicy, due_at: int, now: Callable[[]
         with target.writing(lock_ms=PATIENT_MS, statement_ms=LONG_MS) as db:
             admit_alone(db, sweep)
             began = time.monotonic()
-            if found:  # another process may be further, and who resumed the sweep may have gone back
+            if found:  # another process may have advanced the counter, or a resume may have reset it
                 queued = sa.update(SWEEP).where(SWEEP.c.sweep == sweep, SWEEP.c.queued == before)
                 db.execute(queued.values(queued=found[-1].number))
             row = db.execute(sa.select(SWEEP).where(SWEEP.c.sweep == sweep)).one()
@@ -117,7 +116,7 @@ def admit(target: Target, policy: RetentionPolicy, due_at: int, now: Callable[[]
 
 
 def _begin(db: Connection, rows: Rows, sweep: str, policy: RetentionPolicy, due_at: int, now: int) -> None:
-    """Put on record what the sweep may delete, unless that was done before. It never widens afterwards."""
+    """Record the sweep's subject and cutoff, unless it has already begun. Neither can widen afterwards."""
     if db.execute(sa.select(SWEEP.c.sweep).where(SWEEP.c.sweep == sweep)).first() is not None:
         return
     ahead = due_at - own_time(db)
@@ -132,7 +131,7 @@ def _begin(db: Connection, rows: Rows, sweep: str, policy: RetentionPolicy, due_
         "sweep": sweep,
         "policy": policy.name,
         "policy_version": policy.version,
-        "subject": policy.subject,
+        "subject": rows.graph.subject,
         "due_at": due_at,
         "admitted_cutoff_at": cutoff_at,
         "cutoff_at": cutoff_at,
@@ -145,10 +144,9 @@ def _begin(db: Connection, rows: Rows, sweep: str, policy: RetentionPolicy, due_
 
 
 def _list_all(db: Connection, policy: str, sweep: str, divided: Iterable[dict[str, Any]]) -> int:
-    """List what the application divided itself, and say how many there are.
+    """List the partitions from a ``divide`` function, and return their number.
 
-    This belongs to the transaction that begins the sweep. So the function is called once for each sweep, and need not
-    yield the same another time; and if it makes a mistake, nothing is left behind.
+    This runs in the transaction that begins the sweep, so the function is called once and an error leaves no trace.
     """
     count, numbered = 0, enumerate(divided, 1)
     while chunk := list(islice(numbered, CHUNK)):
@@ -177,14 +175,14 @@ def _check_apart(db: Connection, sweep: str) -> None:
         sa.func.coalesce(sa.cast(bounds[name].as_string(), sa.BigInteger), where_none)
         for name, where_none in (("since_at", 0), ("until_at", FOREVER))
     )
-    # A large one was divided further, by counting its rows: what follows its first part begins after a place.
+    # Large partitions were split further. Compare only their first parts, which have no starting position.
     whole = part.sweep == sweep, bounds["after"].as_string().is_(None)
     before = sa.func.max(until).over(partition_by=part.tenant, order_by=(since, part.number), rows=(None, -1))
     told = sa.select(part.tenant, bounds["key"].as_string().label("key"), since.label("since"), before.label("before"))
     each = told.where(*whole).subquery()
     found = db.execute(sa.select(each).where(each.c.since < each.c.before).limit(1)).first()
     if found is not None:
-        hint = "the since and until of a tenant's partitions lie one behind the other"
+        hint = "the since and until ranges of a tenant's partitions must not overlap"
         raise InvalidInput(
             f"divide yielded {found.key} of {found.tenant}, and another partition with rows of it",
             param="divide",
@@ -193,7 +191,7 @@ def _check_apart(db: Connection, sweep: str) -> None:
 
 
 def _put_in_order(db: Connection, sweep: str) -> None:
-    """Number each tenant's partitions one after another: reports read them in this order."""
+    """Number each tenant's partitions consecutively, as reports expect."""
     part = PARTITION.c
     first = sa.func.min(part.number).over(partition_by=part.tenant).label("first")
     listed = sa.select(part.delivery, part.number, first).where(part.sweep == sweep).subquery()
@@ -205,7 +203,7 @@ def _put_in_order(db: Connection, sweep: str) -> None:
 
 
 def _waiting(db: Connection, sweep: Any) -> list[Partition]:
-    """Partitions that are listed and may not be on the ledger yet."""
+    """Return listed partitions that may not have been enqueued yet."""
     if sweep.partitions == sweep.queued:
         return []
     part = PARTITION.c
@@ -219,7 +217,7 @@ def _waiting(db: Connection, sweep: Any) -> list[Partition]:
 
 
 def _list(db: Connection, rows: Rows, sweep: Any, now: int, many: int) -> list[Partition]:
-    """List the next partitions, of so many tenants at most; if there are none, the sweep is admitted."""
+    """List the partitions of up to ``many`` more tenants. If none remain, mark the sweep as admitted."""
     mine = sa.update(SWEEP).where(SWEEP.c.sweep == sweep.sweep)
     bounds, listed = list[Scope](), None
     if sweep.listed != DIVIDED:
@@ -231,7 +229,8 @@ def _list(db: Connection, rows: Rows, sweep: Any, now: int, many: int) -> list[P
     made = [
         (
             Partition(sweep.policy, sweep.sweep, number, 0, str(one.tenant)),
-            {"tenant": one.tenant, "after": one.after, "upto": one.upto},
+            {"tenant": one.tenant, "after": one.after, "upto": one.upto}
+            | rows.period_bounds(db, one.tenant, sweep.cutoff_at),
         )
         for number, one in numbered
     ]
@@ -244,7 +243,7 @@ def _list(db: Connection, rows: Rows, sweep: Any, now: int, many: int) -> list[P
 def _next(
     db: Connection, rows: Rows, cutoff_at: int, many: int, tenant: Value | None, place: Place | None
 ) -> tuple[list[Scope], tuple[Value, Place | None] | None]:
-    """The next partitions, after a tenant or after a place among its rows, and how far they reach; None at the end."""
+    """Return the partitions after a tenant or a position in its rows, and the point reached (None at the end)."""
     if tenant is not None and place is not None:
         return _divide(db, rows, Scope(tenant, cutoff_at, place))
     found: list[Scope] = []
@@ -259,7 +258,7 @@ def _next(
 
 
 def _divide(db: Connection, rows: Rows, rest: Scope) -> tuple[list[Scope], tuple[Value, Place | None]]:
-    """A tenant's rows in partitions of a bounded size, as many as one transaction lists."""
+    """Split a tenant's rows into as many partitions as one transaction may list."""
     found, until = list[Scope](), time.monotonic() + LISTS_S
     for piece in islice(rows.pieces(db, rest), BORDERS):
         found.append(piece)
@@ -269,7 +268,7 @@ def _divide(db: Connection, rows: Rows, rest: Scope) -> tuple[list[Scope], tuple
 
 
 def _row(made: Partition, bounds: dict[str, Any]) -> dict[str, Any]:
-    """A partition that nobody has begun."""
+    """Build the row of a new partition."""
     counts = dict.fromkeys(("round", "fence", "batches", "deleted", "children", "held", "narrowed"), 0)
     told = {"sweep": made.sweep, "number": made.number, "tenant": made.tenant, "bounds": bounds, "digest": ""}
     return {"delivery": made.delivery, **told, **counts}

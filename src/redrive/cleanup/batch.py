@@ -1,6 +1,6 @@
-"""One batch of a partition: one transaction of the swept database, which looks for holds anew before it deletes.
+"""One batch of a partition: a transaction on the swept database that checks holds and then deletes.
 
-Why no row goes while it is held is explained in docs/sweeps.md. It rests on the order of the statements here.
+Safety depends on the order of statements: acquire the guard, lock the rows, evaluate the conditions, delete.
 """
 
 from __future__ import annotations
@@ -9,22 +9,27 @@ import enum
 import hashlib
 import hmac
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
+from redrive.cleanup.holds import spellings
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.rows import Asked, Place, Rows, Scope, Value
+from redrive.cleanup.rows import Asked, Rows, key_of, key_text
+from redrive.cleanup.scope import Counts, Key, Place, Scope
 from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP, hold_version, own_time, share_guard
 from redrive.domain.payload import canonical_json
 from redrive.domain.units import HOUR, MINUTE
+from redrive.errors import ConfigError
 from redrive.worker.context import LeaseLost
 
 LEFT_US: Final = 4 * HOUR
-"""How long a worker whose application cannot do some work leaves it to others."""
-DIFFERS: Final = "the worker's policy is about something else than the sweep; another worker may have the right one"
+"""How long a worker without the right policy leaves a delivery to other workers."""
+DIFFERS: Final = "the worker's policy differs from the sweep's; another worker may have the right one"
+BLOCKED: Final = sa.func.coalesce(PARTITION.c.bounds["blocked"].as_integer(), 0)
+"""The blocked rows of a finished partition. Stored in ``bounds`` so that installed tables need no new column."""
 _PARTITION: Final = sa.select(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine")).with_for_update()
 _PROGRESS: Final = sa.update(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine"))
 _SWEEP: Final = sa.select(SWEEP).where(SWEEP.c.sweep == sa.bindparam("mine"))
@@ -35,42 +40,44 @@ class Result(enum.StrEnum):
     """How a partition ended. All but the first end its delivery as ``no_op``."""
 
     DONE = "done"
-    """What could go is gone."""
+    """Every removable row was removed."""
     EMPTY = "empty"
-    """No row was old enough."""
+    """No row had expired."""
     GONE = "gone"
-    """No row was old enough, and the application has no such tenant any more."""
+    """No row had expired, and the tenant no longer exists."""
     HELD = "held"
-    """Every row that was old enough is held."""
+    """Every expired row is held."""
+    BLOCKED = "blocked"
+    """Nothing was deleted, and some expired rows are still referenced or have an unexpired child."""
     NARROWED = "narrowed"
-    """The policy keeps rows for longer than when the sweep began."""
+    """The retention period was lengthened after the sweep began."""
     DISABLED = "disabled"
-    """The policy is switched off, or has been about something else for hours."""
+    """The policy is disabled, or has differed from the sweep's for hours."""
     CANCELLED = "cancelled"
-    """Somebody cancelled the sweep."""
+    """The sweep was cancelled."""
 
 
 class NoPartition(Exception):
-    """The swept database knows nothing of the delivery."""
+    """The swept database has no partition for the delivery."""
 
 
 class NotDone(Exception):
-    """The policy's function left rows that it was to do away with."""
+    """The policy's function did not remove all the rows that it was given."""
 
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """What one transaction did."""
+    """The outcome of one transaction."""
 
     deleted: int
     result: Result | None
     """Set once the partition is done."""
     chosen: int = 0
-    """How many rows were found that might go."""
+    """The number of candidate rows."""
     again: bool = False
-    """Set if the batch came to the last row, and some that may go are left: the next one begins with the first row."""
+    """Whether removable rows remain before the cursor, so that the next batch starts from the beginning."""
     wait_us: int = 0
-    """Set if it takes a worker with another policy: how long to leave it to others."""
+    """How long to leave the partition to a worker that has the sweep's policy."""
 
 
 def take(
@@ -82,7 +89,7 @@ def take(
     size: int,
     clock: Callable[[], int],
 ) -> Batch:
-    """Delete up to ``size`` rows that may go; if none is left after that, the partition is done.
+    """Remove up to ``size`` rows, and finish the partition if no removable row remains.
 
     Raises :class:`LeaseLost` if a later attempt has begun, :class:`NoPartition` and :class:`NotDone`.
     """
@@ -90,21 +97,24 @@ def take(
     part = _mine(db, delivery, fence)
     if part.result is not None:
         return Batch(0, Result(part.result))
-    # The guard comes before all that looks for holds. It waits for those that are being placed; later ones wait for it.
-    share_guard(db, part.sweep, part.tenant)
-    by = {"policy_version": policy.version, "hold_version": hold_version(db, policy.holds, part.tenant)}
-    for source in (*rows.policy.others, *rows.policy.child_sources):
-        hold_version(db, source.holds, part.tenant)  # raises if placing a hold there would not wait for this batch
+    by = {"policy_version": policy.version, "hold_version": _guard(db, rows, part)}
     sweep = db.execute(_SWEEP, {"mine": part.sweep}).one()
     if sweep.cancelled_at is not None:
         return _end(db, part, now, Result.CANCELLED, by)
     if not policy.enabled:
         return _end(db, part, now, Result.DISABLED, by)
-    if not policy.may_do(sweep.subject):
+    if not rows.graph.may_do(sweep.subject):
         return _leave(db, part, now, by)
-    # Ledger time may have run ahead. So a row's age also counts by the clock of its own database.
-    cutoff_at = min(sweep.cutoff_at, min(sweep.due_at, own_time(db)) - policy.keep_us)
-    whole = Scope.of(part.bounds, cutoff_at)
+    if not rows.graph.unique:
+        raise ConfigError(f"the key of {policy.table} is not unique", param="key", hint="run: redrive retention check")
+    # Ledger time may be ahead, so a row must also have expired by the clock of its own database.
+    as_of = min(sweep.due_at, own_time(db))
+    cutoff_at = min(sweep.cutoff_at, as_of - policy.keep_us)
+    authorised = replace(Scope.of(part.bounds, sweep.admitted_cutoff_at), as_of=as_of)
+    if policy.periods is not None:
+        current = db.execute(*rows.tenant_cutoff(replace(authorised, cutoff_at=cutoff_at))).scalar_one()
+        cutoff_at = min(current, authorised.cutoff_at)
+    whole = replace(authorised, cutoff_at=min(cutoff_at, authorised.cutoff_at))
 
     removed = _remove(db, rows, policy, whole.beyond(part.cursor), size, sweep.secret)
     changes: dict[str, Any] = {
@@ -119,87 +129,131 @@ def take(
         changes |= _receipt(db, part, removed, {"at": now, **by, "cutoff_at": cutoff_at})
     result = None
     if removed.chosen < size:
-        # No more rows behind the cursor. But a hold on one before it may have been released: look from the beginning.
+        # The cursor has reached the end, but rows before it may have been freed since: count from the beginning.
         if part.cursor is None and removed.due is not None and removed.deleted == removed.chosen:
-            due, free = removed.due - removed.deleted, 0  # this batch began there, and has counted its rows
+            left = Counts(0, removed.due - removed.deleted, {})  # this batch began there and has counted them
         else:
-            due, free = db.execute(*rows.left(whole)).one()
+            left = rows.count(db, whole)
         changes["cursor"] = None
-        if free == 0:
-            authorised = Scope.of(part.bounds, sweep.admitted_cutoff_at)
-            narrowed = 0 if authorised == whole else db.execute(*rows.left(authorised)).one()[0] - due
-            result = _result(part.deleted + removed.deleted, due, narrowed)
+        if left.free == 0:
+            narrowed = 0 if authorised == whole else db.execute(*rows.left(authorised)).one()[0] - left.due
+            result = _result(part.deleted + removed.deleted, left, narrowed)
             if result is Result.EMPTY and policy.tenants is not None and not db.scalar(*rows.lives(whole)):
                 result = Result.GONE
-            changes |= {"held": due, "narrowed": narrowed, "result": result, "ended_at": clock()}
+            changes |= {"held": left.held, "narrowed": narrowed, "result": result, "ended_at": clock()}
+            changes |= _blocked(part, left)
     changes["took_us"] = (part.took_us or 0) + clock() - now
     db.execute(_PROGRESS, {"mine": delivery, **changes})
     return Batch(removed.deleted, result, removed.chosen, again=removed.chosen < size and result is None)
 
 
+def _guard(db: Connection, rows: Rows, part: Any) -> int | None:
+    """Wait for uncommitted holds, make later ones wait for this batch, and return the tenant's hold version.
+
+    Raises :class:`ConfigError` if a table lacks its guard triggers.
+    """
+    for tenant in spellings(part.tenant):
+        share_guard(db, part.sweep, tenant)
+    versions = [hold_version(db, guard, part.tenant) for guard in rows.graph.guards]
+    return None if rows.policy.holds is None else versions[0]
+
+
+def _blocked(part: Any, left: Counts) -> dict[str, Any]:
+    """Return the changes that record a partition's blocked rows."""
+    if not left.blocked and "blocked" not in part.bounds:
+        return {}
+    problem = ", ".join(f"{count:,} blocked by {table}" for table, count in left.blocked_by.items())
+    bounds = {**part.bounds, "blocked": left.blocked, "blocked_by": left.blocked_by}
+    return {"bounds": bounds, "problem": problem or None}
+
+
 class Removed(NamedTuple):
-    """What went."""
+    """The rows removed by one batch."""
 
     chosen: int
-    """How many rows were found that might."""
+    """The number of candidate rows."""
     last: Place | None
-    """Where the last of these stood."""
+    """The position of the last candidate."""
     deleted: int
     ids: str
-    """Their keyed digest."""
+    """The HMAC of the removed keys."""
     children: int = 0
-    """How many rows referred to them, and went before."""
+    """The number of descendant rows deleted."""
     due: int | None = None
-    """How many rows there had been that were old enough, held ones too, if that is known."""
+    """The number of expired rows before the batch, including held ones, if known."""
 
 
 def first_statement(
     db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str = ""
 ) -> Asked:
-    """The statement by which a batch finds its rows. On PostgreSQL, it mostly deletes them as well."""
-    if not _goes_at_once(db, rows, policy):
+    """Return the statement that selects a batch. For a simple policy on PostgreSQL, it also deletes the rows."""
+    if not rows.graph.single_statement:
         return rows.choose(scope, limit=size)
     inner, outer = hmac_keys(secret)
     return rows.remove_next(scope, limit=size, inner=inner, outer=outer)
 
 
-def _goes_at_once(db: Connection, rows: Rows, policy: RetentionPolicy) -> bool:
-    """Whether one statement can both find the rows and delete them."""
-    is_postgres = db.dialect.name == "postgresql"
-    changes = policy.children or policy.anonymise or policy.function is not None
-    return is_postgres and rows.held_by_key and not changes
-
-
 def _remove(db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str) -> Removed:
-    """Do away with the next rows that may go."""
+    """Apply the policy's action to the next removable rows."""
     asked = db.execute(*first_statement(db, rows, policy, scope, size, secret))
-    if _goes_at_once(db, rows, policy):
+    if rows.graph.single_statement:
         chosen, last, count, ids, due = asked.one()
         return Removed(chosen, last, count, ids or "", due=due)
     found = asked.all()
     if not found:
         return Removed(0, None, 0, "")
-    keys, children = [key for _, key in found], 0
-    if db.dialect.name == "postgresql":
-        for child in rows.policy.children:
-            if child.sources:  # a child that somebody changes now might come under a hold
-                db.execute(*rows.lock_children(child, keys)).all()
-        keys = list(db.scalars(*rows.still(scope, keys=keys)))
+    keys, children = [key_of(place[1:]) for place in found], 0
+    if rows.graph.is_postgres:
+        for lock in rows.locks:
+            db.execute(lock, rows.parameters(scope, keys)).all()
+        keys = _keys(db, rows.still(scope, keys=keys))
     if policy.function is not None and keys:
         policy.function(db, keys)
         if db.execute(*rows.there(scope, keys=keys)).first() is not None:
             raise NotDone
     elif keys:
-        children = sum(db.execute(*rows.remove_children(child, keys)).rowcount for child in policy.children)
-        keys = list(db.scalars(*rows.remove(scope, keys=keys)))
-        if policy.anonymise and keys:
-            restored = set(db.scalars(*rows.there(scope, keys=keys)))  # by a trigger of the application
+        keys, children = _remove_with_children(db, rows, scope, keys)
+        if not policy.deletes and keys:
+            restored = set(_keys(db, rows.there(scope, keys=keys)))  # by one of the application's triggers
             keys = [key for key in keys if key not in restored]
     return Removed(len(found), list(found[-1]), len(keys), keyed_digest(secret, keys), children)
 
 
+def _remove_with_children(db: Connection, rows: Rows, scope: Scope, keys: list[Key]) -> tuple[list[Key], int]:
+    """Remove locked rows with their descendants. Returns the removed keys and the number of descendants.
+
+    If a row survives, because of a trigger or a new protected child, start again without it so it keeps its children.
+    """
+    if not rows.child_deletions:
+        return _keys(db, rows.remove(scope, keys=keys)), 0
+    while keys:
+        with db.begin_nested() as savepoint:
+            parameters = rows.parameters(scope, keys)
+            children = sum(_delete(db, deletion, parameters) for deletion in rows.child_deletions)
+            removed = _keys(db, rows.remove(scope, keys=keys))
+            if len(removed) >= len(keys):
+                return removed, children
+            savepoint.rollback()
+        keys = removed
+    return [], 0
+
+
+def _delete(db: Connection, deletion: Any, parameters: dict[str, Any]) -> int:
+    if db.dialect.name == "postgresql":
+        return db.execute(deletion, parameters).rowcount
+    # SQLite's row count omits the rows that a cascade within the table reaches first.
+    count = sa.select(sa.func.count()).select_from(deletion.table).where(deletion.whereclause)
+    found: int = db.execute(count, parameters).scalar_one()
+    db.execute(deletion, parameters)
+    return found
+
+
+def _keys(db: Connection, query: Asked) -> list[Key]:
+    return [key_of(row) for row in db.execute(*query).all()]
+
+
 def _receipt(db: Connection, part: Any, removed: Removed, facts: dict[str, Any]) -> dict[str, Any]:
-    """Write the batch's receipt. Returns what that changes in the partition's row."""
+    """Write the batch's receipt, and return the resulting changes to the partition."""
     number = part.batches + 1
     facts |= {"deleted": removed.deleted, "children": removed.children, "ids": removed.ids}
     receipt = {"sweep": part.sweep, "partition": part.number, "number": number, **facts}
@@ -210,7 +264,7 @@ def _receipt(db: Connection, part: Any, removed: Removed, facts: dict[str, Any])
 
 
 def _mine(db: Connection, delivery: str, fence: int) -> Any:
-    """The partition, locked, unless a later attempt has begun."""
+    """Lock and return the partition, unless a later attempt has begun."""
     found = db.execute(_PARTITION, {"mine": delivery}).one_or_none()
     if found is None:
         raise NoPartition
@@ -226,8 +280,9 @@ def _end(db: Connection, part: Any, now: int, result: Result, by: dict[str, Any]
 
 
 def _leave(db: Connection, part: Any, now: int, by: dict[str, Any]) -> Batch:
-    """Leave a partition to workers that have the policy by which its sweep began, as some do while a new version of the
-    application is rolled out. It ends once there has been none for hours: the next sweep has its rows.
+    """Leave a partition to workers that have the sweep's policy, as some do during a rolling deployment.
+
+    If none appears for hours, end the partition. The next sweep covers its rows.
     """
     since = part.differs_at or now
     wait_us = left_to_others(since, now)
@@ -238,30 +293,30 @@ def _leave(db: Connection, part: Any, now: int, by: dict[str, Any]) -> Batch:
 
 
 def left_to_others(since: int, now: int) -> int | None:
-    """How long to leave work to others that was first left at ``since``: longer each time. None: nobody has done it for
-    hours.
-    """
+    """Return the next delay for a delivery first postponed at ``since``, or None once the time is used up."""
     left = since + LEFT_US - now
     return max(MINUTE, min(now - since, left)) if left > 0 else None
 
 
-def _result(deleted: int, held: int, narrowed: int) -> Result:
+def _result(deleted: int, left: Counts, narrowed: int) -> Result:
     if deleted:
         return Result.DONE
-    return Result.HELD if held else Result.NARROWED if narrowed else Result.EMPTY
+    if left.blocked:
+        return Result.BLOCKED
+    return Result.HELD if left.held else Result.NARROWED if narrowed else Result.EMPTY
 
 
-def keyed_digest(secret: str, keys: Sequence[Value]) -> str:
-    """The HMAC-SHA-256 of which rows went. Without the sweep's secret nobody can find a row's number by trying."""
-    return hmac.digest(secret.encode(), ",".join(sorted(map(str, keys))).encode(), "sha256").hex()
+def keyed_digest(secret: str, keys: Sequence[Key]) -> str:
+    """Return the HMAC-SHA-256 of the removed keys. A plain hash would reveal keys that can be guessed."""
+    return hmac.digest(secret.encode(), ",".join(sorted(map(key_text, keys))).encode(), "sha256").hex()
 
 
 def hmac_keys(secret: str) -> tuple[bytes, bytes]:
-    """What an HMAC puts before its inner and its outer hash (RFC 2104), for PostgreSQL, which has SHA-256 alone."""
+    """Return the inner and outer padded keys of RFC 2104, because PostgreSQL has SHA-256 but no built-in HMAC."""
     block = secret.encode().ljust(64, b"\0")
     return bytes(one ^ 0x36 for one in block), bytes(one ^ 0x5C for one in block)
 
 
 def chained(before: str, receipt: dict[str, Any]) -> str:
-    """The digest of a receipt and, by that, of all before it."""
+    """Return the digest of a receipt, chained to the digest of the previous one."""
     return hashlib.sha256(before.encode() + canonical_json(receipt)).hexdigest()

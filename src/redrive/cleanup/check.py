@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 import sqlalchemy as sa
 from sqlalchemy import Connection, and_
@@ -12,9 +12,10 @@ from sqlalchemy.sql.elements import quoted_name
 from sqlalchemy.types import NullType
 
 from redrive.cleanup.columns import moment, quoted, split_name, table_of, types_of
+from redrive.cleanup.graph import Graph
 from redrive.cleanup.hold_check import Problem, try_hold
 from redrive.cleanup.policy import UNITS, RetentionPolicy
-from redrive.cleanup.references import ForeignKey, ForeignKeys, keeping_cases
+from redrive.cleanup.references import Catalog
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import check_installed, hold_version, statement
 from redrive.domain.units import DAY
@@ -41,15 +42,14 @@ def look(db: Connection, policy: RetentionPolicy) -> Iterator[Finding]:
     try:
         check_installed(db)
         rows = Rows.of(db, policy)
-        policy = rows.policy
-        for source in policy.sources:
-            hold_version(db, source.holds, "")
+        for guard in rows.graph.guards:
+            hold_version(db, guard, "")
     except ConfigError as exc:
         yield Finding(policy.name, True, exc.message, exc.hint)
         return
     for stops, what, hint in (
-        *_indexes(db, policy),
-        *_references(db, policy),
+        *_indexes(db, rows.graph),
+        *_references(rows.graph),
         *_columns(db, policy),
         *_ages(db, policy),
         *_releases(db, policy),
@@ -60,60 +60,35 @@ def look(db: Connection, policy: RetentionPolicy) -> Iterator[Finding]:
         yield Finding(policy.name, stops, what, hint)
 
 
-def _indexes(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
-    """Indexes without which each batch, or each of its rows, reads a whole table; and what would let wrong rows go."""
-    if db.dialect.name == "postgresql" and (heir := db.scalar(statement("heirs"), {"name": quoted(policy.table)})):
-        yield True, f"rows of {heir}, which inherits from {policy.table}, would go too", "name a table without heirs"
-    if not any(unique and columns == [policy.key] for columns, unique in _indexed(db, policy.table)):
-        hint = "key names the primary key; if that has several columns, one must be unique by itself, with an index"
-        yield True, f"{policy.table}.{policy.key} is not unique", hint
-    wanted = [(policy.table, [policy.tenant, policy.age, policy.key])]
-    if policy.holds is not None:
-        wanted.append((policy.holds.table, [policy.holds.object]))
-    wanted += [(child.table, [child.column]) for child in policy.children]
-    for table, columns in wanted:
-        needed = columns[:2]  # the key after them saves a little sorting
-        if not any(found[: len(needed)] == needed for found, _ in _indexed(db, table)):
+def _indexes(db: Connection, graph: Graph) -> Iterator[Problem]:
+    """Report a key that does not identify one row, and missing indexes."""
+    catalog, swept = Catalog(db), graph.policy.table
+    if graph.is_postgres and (heir := db.scalar(statement("heirs"), {"name": quoted(swept)})):
+        yield True, f"rows of {heir}, which inherits from {swept}, would go too", "name a table without heirs"
+    if not graph.unique:
+        hint = "set key to the columns of a unique index; on a partitioned table, it includes the partition columns"
+        yield True, f"{swept}.{', '.join(graph.key)} is not unique", hint
+    for table, columns, count in graph.indexes():
+        needed = columns[:count]
+        # A composite reference can be looked up by any of its columns.
+        choices = [needed] if table == graph.root.table else [(name,) for name in columns]
+        if not any(catalog.has_index(table, one) for one in choices):
             yield True, f"{table} has no index that begins with {', '.join(needed)}", _make_index(db, table, columns)
 
 
-def _references(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
-    """What other tables do when a row goes."""
-    keys = ForeignKeys(db)
-    own, records = keys.known_as(policy.table), "let it be ON DELETE SET NULL: cases are kept"
-    known = dict.fromkeys(keys.cases(policy), records) | {own: "give a function that does away with the rows"}
-    declared = {(keys.known_as(child.table), child.column) for child in policy.children}
-    keeping = keeping_cases(keys, policy).values()
-    for one in [] if policy.anonymise else keys.to(policy.table):
-        name, column = keys.known_as(one.table), keys.column(one, policy.key)
-        if one in keeping:
-            yield False, f"a row stays while {one.table} has a case that names it, a closed one too", records
-        elif (name, column) not in declared:
-            child = f'declare it: children = [{{ table = "{one.table}", column = "{column}" }}]'
-            yield from _reference(db, one, column, known.get(name, known[own] if column is None else child))
-    gone: set[str] = set()
-    for before in policy.children:  # in the order in which their rows go
-        gone.add(keys.known_as(before.table))
-        for one in keys.to(before.table):
-            if (name := keys.known_as(one.table)) not in gone and one not in keeping:
-                hint = f"if {one.table} has the swept row's key too, put it before {before.table} among the children"
-                column = keys.column(one, before.column)
-                yield from _reference(db, one, column, known.get(name, f"{hint}; else give a function"))
-
-
-def _reference(db: Connection, key: ForeignKey, column: str | None, hint: str) -> Iterator[Problem]:
-    """What becomes of the rows of a table that refer to some that go."""
-    column = column or key.columns[0]
-    name = f"{key.table}.{column}"
-    if key.action == "CASCADE":
-        yield True, f"rows of {key.table} would go with the rows that {name} refers to, unseen", hint
-    elif key.action in ("SET NULL", "SET DEFAULT"):
-        yield False, f"{name} loses what it refers to", None
-    else:
-        yield False, f"a row that {name} refers to cannot go: its tenant's partition would be a dead letter", hint
-    wanted, count = ({column}, set(key.columns)), len(key.columns)
-    if not any({*found[:1]} in wanted or {*found[:count]} in wanted for found, _ in _indexed(db, key.table)):
-        yield True, f"{key.table} has no index that begins with {column}", _make_index(db, key.table, [column])
+def _references(graph: Graph) -> Iterator[Problem]:
+    """Describe the effects of foreign keys."""
+    for node in graph.nodes:
+        if not node.declared:
+            yield False, f"rows of {node.table} are deleted with {node.path[-1].parent} by ON DELETE CASCADE", None
+        for one in node.references:
+            hint = "to delete the referring rows too, declare them in children"
+            if one.is_hold:
+                hint = "use ON DELETE SET NULL, so that a released hold no longer keeps its row"
+            name = f"{one.link.table}.{', '.join(one.link.columns)}"
+            yield False, f"a row of {node.table} stays while {name} refers to it", None if one.unless else hint
+    for link in graph.nullified:
+        yield False, f"{link.table}.{', '.join(link.columns)} is reset when its row of {link.parent} is deleted", None
 
 
 def _columns(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
@@ -146,9 +121,10 @@ def _releases(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
 def _ages(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     """Ages that are not what the policy takes them for: their rows would never go, or all of them at once."""
     schema, table = split_name(policy.table)
-    rows = sa.table(quoted_name(table, True), sa.column(policy.key), sa.column(policy.age), schema=schema)
-    key, age = rows.c[policy.key], rows.c[policy.age]
-    newest = sa.select(age.label("age")).where(age.is_not(None)).order_by(key.desc()).limit(SAMPLE).subquery()
+    rows = sa.table(quoted_name(table, True), sa.column(policy.key_columns[-1]), sa.column(policy.age), schema=schema)
+    key, age = rows.c[policy.key_columns[-1]], rows.c[policy.age]
+    has_time = age > 0 if policy.unit else age.is_not(None)
+    newest = sa.select(age.label("age")).where(has_time).order_by(key.desc()).limit(SAMPLE).subquery()
     name, unit = f"{policy.table}.{policy.age}", policy.unit
     if db.dialect.name == "sqlite":  # whose columns take anything
         kind = sa.func.typeof(newest.c.age)
@@ -200,15 +176,3 @@ def _make_index(db: Connection, table: str, columns: Iterable[str]) -> str:
     name = quote("_".join((split_name(table)[1], *columns))[:63])
     on = f"{'.'.join(map(quote, table.split('.')))} ({', '.join(map(quote, columns))})"
     return f"without it each batch reads it all: CREATE INDEX {name} ON {on}"
-
-
-def _indexed(db: Connection, name: str) -> Iterable[tuple[list[Any], bool]]:
-    """The columns of each index of a table, and whether it is unique."""
-    schema, table = split_name(name)
-    found = sa.inspect(db)
-    yield list(found.get_pk_constraint(table, schema)["constrained_columns"]), True
-    for one in found.get_unique_constraints(table, schema):
-        yield list(one["column_names"]), True
-    for index in found.get_indexes(table, schema):
-        if not any(option.endswith("_where") for option in index.get("dialect_options", {})):
-            yield list(index["column_names"]), bool(index["unique"])

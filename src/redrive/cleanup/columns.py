@@ -1,7 +1,7 @@
-"""Tables and columns of a swept database: their names as policies say them, and their values on either database.
+"""Table names, column types and values in a swept database.
 
-On PostgreSQL values come as text and go back as text, cast to their columns' types, so that none changes on its way
-through Python and JSON. SQLite's columns take anything, and stand here without a type.
+PostgreSQL values are read as text and cast back to their column's type, so Python and JSON never alter them. SQLite
+columns accept any value and are represented without a type.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, Connection
+from sqlalchemy.dialects.postgresql import DOMAIN
 from sqlalchemy.sql.elements import quoted_name
 from sqlalchemy.types import NullType, TypeEngine
 
@@ -22,32 +23,36 @@ _DAY: Final = "-".join(("[0-9]" * 4, "[0-9]" * 2, "[0-9]" * 2)) + "*"
 
 
 def split_name(name: str) -> tuple[str | None, str]:
-    """Schema and table."""
+    """Split a name into its schema and table."""
     schema, _, table = name.rpartition(".")
     return schema or None, table
 
 
 def quoted(name: str) -> str:
-    """A table's name as PostgreSQL reads it in a text: without quotes it would take capitals for small letters."""
+    """Quote a table name so that PostgreSQL preserves its case."""
     return ".".join(f'"{part}"' for part in name.split("."))
 
 
 def types_of(db: Connection, name: str) -> Types:
-    """The columns of a table. Raises :class:`ConfigError` if there is none."""
+    """Return a table's column types. Raises :class:`ConfigError` if the table does not exist."""
     schema, table = split_name(name)
     found = sa.inspect(db)
-    if db.dialect.name == "sqlite":  # which finds one in any capitals, but not everywhere
+    if db.dialect.name == "sqlite":  # SQLite ignores case, but parts of SQLAlchemy's reflection do not
         spelled = next((one for one in found.get_table_names(schema) if one.lower() == table.lower()), table)
         if spelled != table:
             raise ConfigError(f"there is no table {name}", param="cleanup", hint=f"it is spelled {spelled}")
     try:
-        return {column["name"]: column["type"] for column in found.get_columns(table, schema)}
+        return {column["name"]: _base_type(column["type"]) for column in found.get_columns(table, schema)}
     except sa.exc.NoSuchTableError:
         raise ConfigError(f"there is no table {name}", param="cleanup") from None
 
 
+def _base_type(kind: TypeEngine[Any]) -> TypeEngine[Any]:
+    return _base_type(kind.data_type) if isinstance(kind, DOMAIN) else kind
+
+
 def has_columns(db: Connection, name: str, wanted: set[str]) -> bool:
-    """Whether there is a table with these columns, in capitals or not."""
+    """Return whether a table exists with these columns, ignoring their case."""
     schema, table = split_name(name)
     found = sa.inspect(db)
     if not found.has_table(table, schema):
@@ -56,37 +61,63 @@ def has_columns(db: Connection, name: str, wanted: set[str]) -> bool:
 
 
 def table_of(name: str, types: Types) -> sa.TableClause:
-    """A table with those of its columns that a statement names."""
+    """Build a table clause with quoted names."""
     schema, table = split_name(name)
     columns = [sa.column(quoted_name(column, True), kind) for column, kind in types.items()]
     return sa.table(quoted_name(table, True), *columns, schema=quoted_name(schema, True) if schema else None)
 
 
 def is_typed(column: ColumnElement[Any]) -> bool:
-    """Whether it is PostgreSQL's."""
+    """Return whether a column has a type, which means that it belongs to PostgreSQL."""
     return not isinstance(column.type, NullType)
 
 
 def read(column: ColumnElement[Any]) -> ColumnElement[Any]:
-    """A column's value as it is taken from the database."""
+    """Select a column in the form in which Python handles its values."""
     return sa.cast(column, TEXT) if is_typed(column) else column
 
 
 def parameter(column: ColumnElement[Any], name: str) -> ColumnElement[Any]:
-    """A parameter that stands for one of the column's values."""
+    """Build a bind parameter for a value of the column."""
     if not is_typed(column):
         return sa.bindparam(name)
     return sa.cast(sa.bindparam(name, type_=TEXT), uncut(column.type))
 
 
 def uncut(kind: TypeEngine[Any]) -> TypeEngine[Any]:
-    """The type without its length: a cast to ``varchar(5)`` makes one tenant's name of another's longer one."""
-    return sa.VARCHAR() if isinstance(kind, sa.VARCHAR) else kind
+    """Remove a type's length, because a cast to ``varchar(5)`` could truncate one tenant's name to another's."""
+    return sa.VARCHAR() if isinstance(kind, sa.VARCHAR | sa.CHAR) else kind
 
 
 def moment(column: ColumnElement[Any]) -> ColumnElement[Any]:
-    """SQLite: the time that a text says, in whatever way and zone it is written; NULL if it does not begin with a day.
+    """Parse SQLite text as a Julian day, or NULL unless it begins with a date.
 
-    SQLite itself also reads ``2026``, as the Julian day of that number, and ``12:00``, as a time in the year 2000.
+    Unchecked, SQLite would read ``2026`` as a Julian day and ``12:00`` as a time in the year 2000.
     """
     return sa.func.julianday(sa.case((column.op("GLOB")(_DAY), column)))
+
+
+def comparable(one: TypeEngine[Any], other: TypeEngine[Any]) -> bool:
+    """Return whether values of two types can be compared without a cast."""
+    families = (sa.Enum, sa.String, sa.Uuid, (sa.Integer, sa.Numeric))
+    return all(isinstance(one, family) == isinstance(other, family) for family in families)
+
+
+def equal(one: ColumnElement[Any], other: ColumnElement[Any]) -> ColumnElement[bool]:
+    """Compare two columns, as text if their types differ."""
+    return one == other if comparable(one.type, other.type) else read(one) == read(other)
+
+
+def condition(sql: str | None) -> ColumnElement[bool]:
+    """Embed a ``where`` option, which defaults to true. Its table must be alone in the innermost FROM clause."""
+    return sa.true() if sql is None else sa.literal_column(f"({sql}\n)")  # the newline ends a trailing comment
+
+
+def any_row(table: sa.FromClause, *conditions: ColumnElement[bool]) -> ColumnElement[bool]:
+    """Build an EXISTS over one table. Every other table in the conditions belongs to an enclosing query."""
+    return sa.exists().select_from(table).where(*conditions).correlate_except(table)
+
+
+def filtered(table: sa.TableClause, where: ColumnElement[bool]) -> sa.FromClause:
+    """Return the matching rows of a table under a fresh alias."""
+    return table.alias() if where is sa.true() else sa.select(table).where(where).correlate(None).subquery()

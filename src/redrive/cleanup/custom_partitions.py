@@ -1,4 +1,4 @@
-"""Sweeps that the application divides itself: checks what its function yields, and divides what is too large."""
+"""Validate the partitions that a policy's ``divide`` function yields, and split those that are too large."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ from redrive.errors import InvalidInput
 from redrive.ledger.times import iso
 
 CHUNK: Final = 1000
-"""Partitions whose tenants are looked at in one statement."""
+"""Tenants looked up per statement."""
 MAX_KEY: Final = 64
 _KNOWN: Final = frozenset({"key", "tenant", "since", "until"})
 
 
 def partitions(db: Connection, rows: Rows, divide: Divide, cutoff_at: int) -> Iterator[dict[str, Any]]:
-    """The bounds of each partition, in the order in which the function yields them.
+    """Yield the bounds of each partition, in the function's order.
 
     One with too many rows becomes several: ``2024``, ``2024+2``, ``2024+3``. Raises :class:`InvalidInput`.
     """
@@ -37,8 +37,9 @@ def partitions(db: Connection, rows: Rows, divide: Divide, cutoff_at: int) -> It
         known = {named: (spelled, has_many) for named, spelled, has_many in asked}
         for yielded in chunk:
             spelled, has_many = known[str(yielded["tenant"])]
-            # Whoever places a hold waits for batches by the tenant's name as its rows have it.
+            # The guard locks the tenant's name as the table spells it.
             bounds = yielded if spelled is None else {**yielded, "tenant": spelled}
+            bounds |= rows.period_bounds(db, bounds["tenant"], cutoff_at)
             if not has_many:
                 yield bounds
                 continue
@@ -48,7 +49,7 @@ def partitions(db: Connection, rows: Rows, divide: Divide, cutoff_at: int) -> It
 
 
 def _bounds(given: object) -> dict[str, Any]:
-    """What the function yielded, as partitions are listed."""
+    """Validate one yielded partition and convert it to bounds."""
     if not isinstance(given, Mapping) or not {"key", "tenant"} <= set(given) <= _KNOWN:
         raise InvalidInput(
             f"divide yielded {_shape(given)}; a partition has a key and a tenant, and may have since and until",
@@ -73,5 +74,5 @@ def _instant(value: Any, name: str) -> int | None:
 
 
 def _shape(given: object) -> str:
-    """What something looks like, without what it says."""
+    """Describe a value's structure without revealing its content."""
     return f"one with {', '.join(sorted(map(str, given)))}" if isinstance(given, Mapping) else type(given).__name__

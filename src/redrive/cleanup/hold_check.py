@@ -1,8 +1,7 @@
-"""Tests whether sweeps find legal holds: with the cases that are there, and with one that is placed and taken back.
+"""Verify that a policy's holds work, using the existing holds and a trial hold that is rolled back.
 
-What a policy says of holds may be wrong in ways that no check of types finds: a column's default that closes each new
-case, a trigger that changes it, columns that cannot be compared. So the database itself is asked, by the conditions
-under which batches delete.
+Type checks cannot find a default that closes every new hold, or a trigger that changes it. These checks run the same
+conditions as a batch.
 """
 
 from __future__ import annotations
@@ -12,122 +11,136 @@ import uuid
 from typing import Any, Final
 
 import sqlalchemy as sa
-from sqlalchemy import ColumnElement, Connection, func, or_
+from sqlalchemy import ColumnElement, Connection, and_, func, or_
 
-from redrive.cleanup.columns import TEXT, split_name, table_of, types_of
-from redrive.cleanup.holds import folded, is_open
-from redrive.cleanup.policy import HoldSource, RetentionPolicy
-from redrive.cleanup.rows import Rows, Scope, Value
-from redrive.cleanup.schema import columns_of
+from redrive.cleanup.columns import TEXT, any_row, equal, read, split_name, table_of
+from redrive.cleanup.graph import Protection
+from redrive.cleanup.holds import applies_to, names_row, open_holds
+from redrive.cleanup.policy import Holds, RetentionPolicy, as_tuple
+from redrive.cleanup.rows import Rows, key_of
+from redrive.cleanup.scope import Key, Scope
 from redrive.cleanup.target import in_the_way
 
 _FAR: Final = 32_503_680_000_000_000
-"""The year 3000: a time by which every row is old enough."""
+"""The year 3000, by which every row has expired."""
 _TENANTS: Final = 10
-"""Among how many tenants a row is looked for that nothing holds."""
+"""The number of tenants searched for a row to place the trial hold on."""
 _NOBODY: Final = "0" * 32
-"""A tenant that every type of column can name."""
+"""A tenant that is valid as an integer, as text and as a UUID."""
 Problem = tuple[bool, str, str | None]
-"""Whether it keeps sweeps from beginning, what is wrong, and a hint."""
+"""Whether the problem prevents sweeps, its description, and a hint."""
 
 
 def try_hold(db: Connection, rows: Rows, policy: RetentionPolicy) -> list[Problem]:
-    """What is wrong with how the policy finds holds. Leaves nothing behind."""
-    source = policy.source
+    """Return the problems with the policy's hold tables. Leaves the database unchanged."""
+    sources: dict[Holds, Protection] = {}
+    for one in rows.graph.root.protections:
+        if isinstance(one.holds, Holds) and one.holds in policy.all_holds:
+            sources.setdefault(one.holds, one)
     try:
         with db.begin_nested():
             found = _free_row(db, rows)
-            problems = [] if source is None else _misses(db, rows, source)
+            problems = [problem for holds, one in sources.items() for problem in _misses(db, rows, holds, one)]
     except sa.exc.DBAPIError as exc:
         if in_the_way(exc):
-            raise  # somebody else's lock says nothing of the policy
-        hint = "columns that are compared must be of one type"
+            raise  # another transaction's lock is not the policy's fault
+        hint = "check the role's privileges, the where options, and the types of the compared columns"
         if "row-level security" in str(exc.orig):
-            hint = "sweep as the tables' owner, or as a role with BYPASSRLS: holds must be seen"
-        return [(True, f"the rows of {policy.table} cannot be asked for: {_first_line(exc)}", hint)]
-    if source is None or found is None:
-        return problems
-    scope, key = found
-    cases = source.holds.table
+            hint = "sweep as the tables' owner or as a role with BYPASSRLS, so that every hold is visible"
+        return [(True, f"the rows of {policy.table} cannot be queried: {_first_line(exc)}", hint)]
+    for holds, one in sources.items():
+        if found is not None and holds.where is None:  # a row that satisfies arbitrary SQL cannot be generated
+            problems += _trial(db, rows, holds, one, *found)
+    return problems
+
+
+def _trial(db: Connection, rows: Rows, holds: Holds, protection: Protection, scope: Scope, key: Key) -> list[Problem]:
+    """Place a hold on a removable row, check that it protects the row, and roll it back."""
     trial, why = db.begin_nested(), "it is not there afterwards"
     try:
-        placed = db.execute(_place(db, source, key), execution_options={"preserve_rowcount": True}).rowcount
-        if not db.scalars(*rows.still(scope, keys=[key])).all():
-            return problems
+        insert = _place(db, rows, holds, protection, rows.parameters(scope, [key]))
+        placed = db.execute(insert, execution_options={"preserve_rowcount": True}).rowcount
+        if not db.execute(*rows.still(scope, keys=[key])).all():
+            return []
         if placed:
-            hint = "see what a new case has in the columns that the policy names: defaults, triggers, types"
-            return [*problems, (True, f"a hold that is placed in {cases} now would not keep its row", hint)]
+            hint = "check the defaults, triggers and types of the columns that holds names"
+            return [(True, f"a hold that is placed in {holds.table} now would not keep its row", hint)]
     except sa.exc.DBAPIError as exc:
         why = _first_line(exc)
     finally:
         trial.rollback()
-    hint = f"it was to be seen that sweeps obey one; redrive sweep plan {policy.name} shows what is held"
-    return [*problems, (False, f"no hold could be placed in {cases} on trial: {why}", hint)]
+    hint = f"confirm the number of held rows with: redrive sweep plan {rows.policy.name}"
+    return [(False, f"no hold could be placed in {holds.table} on trial: {why}", hint)]
 
 
-def _misses(db: Connection, rows: Rows, source: HoldSource) -> list[Problem]:
-    """Whether the open cases that are there keep any row. If not, the policy may name the wrong columns."""
-    holds = source.holds
-    own = rows.schema.table(source.table, columns_of(source, source.table))
-    columns = {name for name in (holds.object, holds.tenant, holds.released) if name is not None}
-    case = rows.schema.table(holds.table, columns).alias("held")
-    is_there: list[ColumnElement[bool]] = [case.c[holds.object].is_not(None)]
-    if holds.released is not None:
-        is_there.append(is_open(case.c[holds.released], source.unit))
-    names = [*is_there, case.c[holds.object] == own.c[source.named]]
-    mine: ColumnElement[bool] = sa.true()
-    if holds.tenant is not None:
-        tenant = case.c[holds.tenant]
-        mine = or_(tenant.is_(None), folded(tenant) == folded(own.c[source.tenant]))
-    asked = (sa.exists().where(*conditions) for conditions in (is_there, names, [*names, mine]))
-    has_cases, has_names, has_held = tuple(db.execute(sa.select(*asked)).one())
-    if has_names and not has_held:
-        # Cases about other tables' rows may have the same numbers. But they know the same tenants.
-        has_tenants = db.scalar(sa.select(sa.exists().where(*is_there, mine)))
-        what = f"every open case in {holds.table} that names a row of {source.table} names another tenant's"
-        hint = f"are {holds.table}.{holds.tenant} and {source.table}.{source.tenant} the same names?"
-        return [(not has_tenants, what, hint)]
-    if has_cases and not has_names:
-        hint = f"if there should be one: is {holds.object} what a row has in {source.named}?"
-        return [(False, f"no open case in {holds.table} names a row of {source.table}", hint)]
-    return []
+def _misses(db: Connection, rows: Rows, holds: Holds, protection: Protection) -> list[Problem]:
+    """Report open holds of which none matches a row, which suggests that the policy names the wrong columns."""
+    graph, own, table = rows.graph, rows.conditions.table, rows.policy.table
+    cases = open_holds(graph, holds, protection.unit)
+    objects = [cases.c[name] for name in as_tuple(holds.object)]
+    specific = and_(sa.true(), *(column.is_not(None) for column in objects))
+    applies = applies_to(holds, cases, rows.conditions.tenant_of(own, graph.tenant))
+
+    def exists(*tests: ColumnElement[bool]) -> bool:
+        return bool(db.scalar(sa.select(sa.exists().where(*tests))))
+
+    def named(test: ColumnElement[bool]) -> ColumnElement[bool]:
+        return or_(*names_row(graph, graph.root, protection, own, cases, test))
+
+    def any_swept_row(*tests: ColumnElement[bool]) -> bool:
+        return bool(db.scalar(sa.select(any_row(own, *tests))))
+
+    # The indexed join settles the usual case without scanning the swept table.
+    joined = map(equal, objects, (own.c[name] for name in protection.names))
+    if not objects or not exists(specific) or exists(*joined, applies):
+        return []
+    if not any_swept_row(named(sa.true())):
+        hint = f"check that {', '.join(as_tuple(holds.object))} contains the row's {', '.join(protection.names)}"
+        return [(False, f"no open case in {holds.table} names a row of {table}", hint)]
+    if any_swept_row(named(sa.true()), named(applies)):
+        return []
+    # Holds on another table's rows may use the same IDs, but they would still name known tenants.
+    what = f"every open case in {holds.table} that names a row of {table} names another tenant's"
+    hint = f"are {holds.table}.{holds.tenant} and {table}.{rows.policy.tenant} the same names?"
+    return [(not any_swept_row(any_row(cases, specific, applies)), what, hint)]
 
 
-def _free_row(db: Connection, rows: Rows) -> tuple[Scope, Value] | None:
-    """A row that nothing holds."""
-    # Raises for columns that cannot be compared, even if the table is empty.
-    db.execute(*rows.see(Scope(_NOBODY, _FAR), limit=1)).all()
+def _free_row(db: Connection, rows: Rows) -> tuple[Scope, Key] | None:
+    """Find a row that is neither held nor blocked."""
+    db.execute(*rows.see(Scope(_NOBODY, _FAR), limit=1)).all()  # validates the statement even if the table is empty
     for tenant, *_ in db.execute(*rows.tenants(None, _FAR, _TENANTS)).all():
         scope = Scope(tenant, _FAR)
-        for _, key in db.execute(*rows.see(scope, limit=1)).all():
-            return scope, key
+        for place in db.execute(*rows.see(scope, limit=1)).all():
+            return scope, key_of(place[1:])
     return None
 
 
-def _place(db: Connection, source: HoldSource, key: Value) -> Any:
-    """The statement that places a hold on a row, as the application would: with what a case needs, and no more."""
-    holds = source.holds
-    own = table_of(source.table, types_of(db, source.table))
+def _place(db: Connection, rows: Rows, holds: Holds, protection: Protection, parameters: dict[str, Any]) -> Any:
+    """Build the INSERT of a trial hold. Like an application, it leaves optional columns at their defaults."""
+    own = rows.conditions.table
     schema, table = split_name(holds.table)
     found = sa.inspect(db)
     columns = found.get_columns(table, schema)
     cases = table_of(holds.table, {column["name"]: column["type"] for column in columns})
     alone = [found.get_pk_constraint(table, schema)["constrained_columns"]]
     alone += [one["column_names"] for one in found.get_unique_constraints(table, schema)]
-    new: dict[str, Any] = {holds.object: own.c[source.named]}
+    copied: dict[str, Any] = dict(zip(as_tuple(holds.object), (own.c[name] for name in protection.names), strict=True))
     if holds.tenant is not None:
-        new[holds.tenant] = own.c[source.tenant]
+        copied[holds.tenant] = rows.conditions.tenant_of(own, rows.graph.tenant)
+    row = db.execute(sa.select(*map(read, copied.values())).select_from(own).where(rows.among_keys), parameters).first()
+    new = {name: _value(db, value, cases.c[name].type) for name, value in zip(copied, row or (), strict=False)}
+    if holds.active is not None:
+        new[holds.active] = _value(db, "1", cases.c[holds.active].type)
     for column in columns:
         name = column["name"]
         given = column["nullable"] or column["default"] is not None or column.get("identity") or column.get("computed")
         if name not in new and not given:
             new[name] = _some(db, cases.c[name], [name] in alone, name == holds.released)
-    mine = own.c[source.key] == _value(db, str(key), own.c[source.key].type)
-    return sa.insert(cases).from_select(list(new), sa.select(*new.values()).where(mine))
+    return sa.insert(cases).from_select(list(new), sa.select(*new.values()))
 
 
 def _some(db: Connection, column: sa.ColumnClause[Any], is_unique: bool, is_release: bool) -> Any:
-    """A value for a column that must have one: what another case has, where that says nothing."""
+    """Choose a value for a required column, copying it from an existing hold where that is harmless."""
     kind, text = column.type, "0"
     if is_unique and isinstance(kind, sa.Integer):
         return sa.select(func.coalesce(func.max(column), 0) + 1).scalar_subquery()
@@ -143,8 +156,8 @@ def _some(db: Connection, column: sa.ColumnClause[Any], is_unique: bool, is_rele
     return value if is_unique or is_release else func.coalesce(sa.select(column).limit(1).scalar_subquery(), value)
 
 
-def _value(db: Connection, text: str, kind: Any) -> ColumnElement[Any]:
-    """A value as text; SQLite makes of it what the column takes."""
+def _value(db: Connection, text: object, kind: Any) -> ColumnElement[Any]:
+    """Convert text to a column's type. SQLite does so by itself."""
     value = sa.literal(text, TEXT)
     return value if db.dialect.name == "sqlite" else sa.cast(value, kind)
 

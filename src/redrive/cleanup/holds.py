@@ -1,88 +1,143 @@
-"""Which rows legal holds keep, as SQL. In doubt a row stays."""
+"""SQL conditions for legal holds. A value that cannot be interpreted leaves its hold in force."""
 
 from __future__ import annotations
 
-from datetime import timedelta
 from typing import Any, Final
+from uuid import UUID
 
 import sqlalchemy as sa
-from sqlalchemy import ColumnElement, and_, func, not_, or_
+from sqlalchemy import ColumnElement, and_, func, or_
 
-from redrive.cleanup.columns import NUMBERS, TEXT, is_typed, moment, parameter
-from redrive.cleanup.policy import UNITS, HoldSource
-from redrive.cleanup.schema import Schema
+from redrive.cleanup.columns import TEXT, any_row, comparable, condition, is_typed
+from redrive.cleanup.graph import Graph, Node, Protection
+from redrive.cleanup.policy import Holds, RowHold, as_tuple
+from redrive.cleanup.times import has_passed, is_false, is_true, is_unset, unless
 
-_EARLIEST: Final = "1971-01-01"
-"""An earlier time closes no case: applications write 0 or the year 1 for a time that they do not have."""
-_DAY_ENDS: Final = timedelta(hours=36)
-"""So long after a day begins in UTC, it is over in every time zone."""
-_YEAR_S: Final = 365 * 86_400
-"""``_EARLIEST`` as seconds since 1970. Seconds that are read as milliseconds are earlier, too."""
+_UUID_DIGITS: Final = 32
 
 
-def unheld(source: HoldSource, rows: sa.TableClause, schema: Schema) -> ColumnElement[bool]:
-    """Whether a row is free by this source: no open case names it, and none holds all rows of its tenant."""
-    holds = source.holds
-    names = [name for name in (holds.object, holds.tenant, holds.released) if name is not None]
-    case = schema.table(holds.table, names).alias("held")
-    in_force: list[ColumnElement[bool]] = []
-    if holds.released is not None:
-        in_force.append(is_open(case.c[holds.released], source.unit))
-    if holds.tenant is not None:
-        tenant = case.c[holds.tenant]
-        mine = folded(tenant) == folded(parameter(rows.c[source.tenant], "1tenant"))
-        in_force.append(or_(mine, tenant.is_(None)))
-    object_, named = case.c[holds.object], rows.c[source.named]
-    names_row = [object_ == named]
-    if holds in schema.by_text:
-        # SQLite compares text by the collation of the column that comes first: either may take two spellings for one.
-        names_row.append(named == object_)
-    keeps = [] if holds in schema.closed_too else in_force  # any case, or only one that is in force
-    return and_(  # each NOT EXISTS by itself: PostgreSQL makes an anti-join of it
-        *(not_(sa.exists().where(*keeps, one).correlate(rows)) for one in names_row),
-        not_(sa.exists().where(*in_force, object_.is_(None))),
-    )
+def held(
+    graph: Graph, node: Node, protection: Protection, rows: sa.FromClause, tenant: ColumnElement[Any]
+) -> list[ColumnElement[bool]]:
+    """Return the conditions under which a source holds a row. Any one is sufficient, and none is ever NULL.
 
-
-def folded(tenant: ColumnElement[Any]) -> ColumnElement[Any]:
-    """A tenant's name as text in small letters.
-
-    The columns that are compared may differ in type, and capitals may count in one of them alone.
+    They are kept separate so that PostgreSQL can plan each negation as an anti-join.
     """
-    text = sa.cast(tenant, TEXT)
-    return func.lower(text.collate("default") if is_typed(tenant) else text)
+    holds = protection.holds
+    if isinstance(holds, RowHold):
+        return [flagged(holds, rows, protection.unit)]
+    cases = open_holds(graph, holds, protection.unit)
+    applies = applies_to(holds, cases, tenant)
+    if holds.object is None:
+        return [any_row(cases, applies)]
+    pairs = list(zip(as_tuple(holds.object), protection.names, strict=True))
+    # A NULL in the object matches any value, so a hold without an object covers its whole tenant.
+    partial = [or_(*(cases.c[own].is_(None) for own, _ in pairs))]
+    if len(pairs) > 1:
+        partial += [or_(cases.c[own].is_(None), folded(cases.c[own]) == folded(rows.c[name])) for own, name in pairs]
+    return [*names_row(graph, node, protection, rows, cases, applies), any_row(cases, applies, *partial)]
+
+
+def flagged(hold: RowHold, rows: sa.FromClause, unit: str | None) -> ColumnElement[bool]:
+    """Test whether a row is held by its own columns."""
+    if hold.column is None:
+        return _not_false(hold.where)
+    column = rows.c[hold.column]
+    return and_(unless(or_(is_unset(column), has_passed(column, unit))), _not_false(hold.where))
+
+
+def open_holds(graph: Graph, holds: Holds, unit: str | None) -> sa.FromClause:
+    """Select the holds that are in force."""
+    table = graph.table(holds.table)
+    tests = [_not_false(holds.where)]
+    if holds.released is not None:
+        tests.append(is_open(table.c[holds.released], unit))
+    if holds.active is not None:
+        tests.append(unless(is_false(table.c[holds.active])))
+    columns = dict.fromkeys((*as_tuple(holds.object), *as_tuple(holds.tenant)))
+    return sa.select(*(table.c[name] for name in columns)).where(*tests).subquery()
 
 
 def is_open(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]:
-    """Whether a case is open, by the column that is set once it is over.
-
-    Only these close it: a time that has come, a day that is over in every time zone, and true.
-    """
-    if not is_typed(column):
-        return not_(func.coalesce(_is_over(column, unit), sa.false()))
-    if isinstance(column.type, sa.Boolean):
-        return column.is_not(sa.true())
-    earliest: Any = sa.cast(sa.literal(_EARLIEST, TEXT), column.type)
-    later = column > func.now()
-    if isinstance(column.type, sa.Date):
-        later = column > func.now() - _DAY_ENDS
-    elif isinstance(column.type, NUMBERS):
-        earliest, later = _number(_YEAR_S, unit), column > _number(func.date_part("epoch", func.now()), unit)
-    return or_(column.is_(None), column < earliest, later)
+    """Test whether a hold is open, given its ``released`` column."""
+    return or_(column.is_(None), unless(or_(is_true(column), has_passed(column, unit))))
 
 
-def _is_over(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]:
-    """Whether a case is over, on SQLite, where each value has a type of its own: text is a time, 1 is true, and any
-    other number is a time if the policy's ages are numbers, and counts what they do.
-    """
-    time = moment(column) + sa.case((func.length(column) <= len(_EARLIEST), _DAY_ENDS / timedelta(days=1)), else_=0)
-    came = time.between(func.julianday(_EARLIEST), func.julianday("now"))
-    number = column == 1
-    if unit is not None:
-        number = or_(number, column.between(_number(_YEAR_S, unit), _number(func.strftime("%s", "now"), unit)))
-    return sa.case((func.typeof(column) == "text", came), else_=number)
+def applies_to(holds: Holds, cases: sa.FromClause, tenant: ColumnElement[Any]) -> ColumnElement[bool]:
+    """Test whether a hold applies to a tenant. It does if either tenant is NULL."""
+    return sa.true() if holds.tenant is None else unless(folded(cases.c[holds.tenant]) != folded(tenant))
 
 
-def _number(seconds: ColumnElement[Any] | int, unit: str | None) -> ColumnElement[Any]:
-    """Seconds since 1970 in the unit that a column of numbers counts."""
-    return sa.cast(seconds, sa.BigInteger) * (1_000_000 // UNITS[unit or "s"])
+def names_row(
+    graph: Graph,
+    node: Node,
+    protection: Protection,
+    rows: sa.FromClause,
+    cases: sa.FromClause,
+    applies: ColumnElement[bool],
+) -> list[ColumnElement[bool]]:
+    """Return the conditions under which a hold's object has the same value as a row's key."""
+    holds = protection.holds
+    assert isinstance(holds, Holds)
+    pairs = list(zip(as_tuple(holds.object), protection.names, strict=True))
+    columns = [(cases.c[own], rows.c[name]) for own, name in pairs]
+    kinds = [(graph.types[holds.table][own], graph.types[node.table][name]) for own, name in pairs]
+    alike = all(comparable(*pair) for pair in kinds)
+    found = []
+    if alike or not graph.is_postgres:
+        found.append(any_row(cases, applies, *(own == key for own, key in columns)))
+    if not graph.is_postgres and any(isinstance(kind, sa.String) for _, kind in kinds):
+        # SQLite compares with the collation of the left operand, and either column may ignore case.
+        found.append(any_row(cases, applies, *(key == own for own, key in columns)))
+
+    # Normalised values cannot use the index, so compare them only if the types differ or the key looks like a UUID.
+    textual = [
+        key
+        for (_, key), (_, kind) in zip(columns, kinds, strict=True)
+        if (isinstance(kind, sa.String) if graph.is_postgres else not isinstance(kind, sa.Integer))
+    ]
+    if textual or not alike:
+        numeric = [any(isinstance(kind, sa.Integer) for kind in pair) for pair in kinds]
+        objects, keys = (list(map(_normalised, side, numeric)) for side in zip(*columns, strict=True))
+        listed = sa.tuple_(*keys).in_(sa.select(*objects).where(applies).correlate_except(cases))
+        needed = or_(*(func.length(_digits(key)) == _UUID_DIGITS for key in textual)) if alike else sa.true()
+        found.append(sa.case((and_(needed, listed), sa.true()), else_=sa.false()))
+    return found
+
+
+def folded(tenant: ColumnElement[Any]) -> ColumnElement[Any]:
+    """Normalise a tenant for comparison across columns that differ in type, case or UUID format."""
+    return func.lower(_normalised(tenant))
+
+
+def spellings(tenant: str) -> list[str]:
+    """Return the names under which a writer may lock a tenant: a UUID can be written in several ways."""
+    try:
+        value = UUID(tenant)
+    except ValueError:
+        return [tenant]
+    return sorted({tenant.lower(), str(value), value.hex, value.urn, f"{{{value}}}"})
+
+
+def _normalised(value: ColumnElement[Any], is_number: bool = False) -> ColumnElement[Any]:
+    if is_number:
+        return func.ltrim(func.trim(_text(value)), "0")
+    return sa.case((func.length(_digits(value)) == _UUID_DIGITS, _digits(value)), else_=_text(value))
+
+
+def _digits(value: ColumnElement[Any]) -> ColumnElement[Any]:
+    """Reduce a UUID in any notation to its hexadecimal digits."""
+    text = func.replace(func.lower(_text(value)), "urn:uuid:", "")
+    return func.translate(text, "-{} ", "") if is_typed(value) else func.trim(func.replace(text, "-", ""), "{} ")
+
+
+def _text(value: ColumnElement[Any]) -> ColumnElement[Any]:
+    text = sa.cast(value, TEXT)
+    if is_typed(value):
+        return text.collate("default")
+    is_binary_uuid = and_(func.typeof(value) == "blob", func.length(value) == _UUID_DIGITS // 2)
+    return sa.case((is_binary_uuid, func.hex(value)), else_=text)
+
+
+def _not_false(where: str | None) -> ColumnElement[bool]:
+    return sa.true() if where is None else func.coalesce(condition(where), sa.true())

@@ -1,4 +1,4 @@
-"""Retention policies as code and configuration files say them.
+"""Parse and validate cleanup policies given in code or in a configuration file.
 
 ::
 
@@ -14,27 +14,45 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import timedelta
 from typing import Any, Final
 
-from redrive.cleanup.policy import BATCH, UNITS, Child, Health, Holds, RetentionPolicy, Tenants
+from redrive.cleanup.policy import (
+    BATCH,
+    PERIOD_UNITS,
+    SHORTEST,
+    UNITS,
+    Child,
+    Columns,
+    Health,
+    Holds,
+    RetentionPolicy,
+    RowHold,
+    Tenants,
+    Via,
+)
 from redrive.domain.handlers import OWN_RETENTION
-from redrive.domain.units import DAY, HOUR
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import InvalidInput
 
-SHORTEST: Final = HOUR
 _LONGEST_MS: Final = 600_000
 _NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}")
-_YEARS: Final = re.compile(r"([0-9]{1,3}) ?y")
-_REQUIRED: Final = ("table", "tenant", "age", "keep", "holds")
-_OF_HOLDS: Final = ("table", "object", "tenant", "released", "names")
+_CALENDAR: Final = re.compile(r"([0-9]{1,3}) ?(y|mo)")
+_PERCENT: Final = re.compile(r"([0-9]{1,3}(?:\.[0-9]{1,6})?) ?%")
+_REQUIRED: Final = {
+    "table": 'for example, table = "note"',
+    "tenant": "name the tenant column, or set tenant = false if the table has none",
+    "age": 'for example, age = "created_at" or expires = "expires_at"',
+    "keep": 'for example, keep = "180d"',
+    "holds": "set holds = false if no row is ever under a legal hold",
+}
+_Reader = Callable[[Any, str], Any]
 _OF_HEALTH: Final = ("replica_lag", "wal_backlog", "vacuum", "query")
 
 
 def parse_policies(table: Mapping[str, Any]) -> dict[str, RetentionPolicy]:
-    """The table ``cleanup`` of a file. Raises :class:`InvalidInput` that names the place."""
+    """Parse the ``cleanup`` table. Raises :class:`InvalidInput` that names the faulty option."""
     found = {}
     for name, values in table.items():
         where = f"cleanup.{name}"
@@ -50,7 +68,7 @@ def parse_policies(table: Mapping[str, Any]) -> dict[str, RetentionPolicy]:
 
 
 def build(name: str, **options: Any) -> RetentionPolicy:
-    """One policy. Raises :class:`InvalidInput`."""
+    """Build one policy from its options. Raises :class:`InvalidInput`."""
     check_slug(name, "name", max_length=100)
     if ":" in name:
         raise InvalidInput(
@@ -60,61 +78,145 @@ def build(name: str, **options: Any) -> RetentionPolicy:
         )
     if name == OWN_RETENTION:
         raise InvalidInput(f"{name} is the name of the ledger's own retention", param="name")
-    for option in _REQUIRED:
-        if option not in options:
-            hint = "say holds = false where no row is ever under a legal hold" if option == "holds" else None
+    read = _read(options, _READERS)
+    if "expires" in read:
+        if "age" in read:
+            raise InvalidInput("age and expires cannot be combined", param="expires", hint="remove one of them")
+        read = {"keep": 0, **read, "age": read["expires"], "expires": True}
+    for option, hint in _REQUIRED.items():
+        if option not in read:
             raise InvalidInput(f"{option} is missing", param=option, hint=hint)
-    read = {option: _READERS[option](value, option) for option, value in options.items()}
-    if (read.get("anonymise") and "function" in read) or ("function" in read and read.get("children")):
-        raise InvalidInput("a function does all of it: give no anonymise and no children", param="function")
-    return RetentionPolicy(name, keep_us=read.pop("keep"), **read)
+    sources = read.pop("holds")
+    first = next((one for one in sources if isinstance(one, Holds)), None)
+    extra = tuple(one for one in sources if one is not first)
+    policy = RetentionPolicy(name, keep_us=read.pop("keep"), holds=first, extra_holds=extra, **read)
+    _check_combination(policy)
+    return policy
 
 
-def _holds(raw: object, option: str) -> Holds | None:
+def _check_combination(policy: RetentionPolicy) -> None:
+    if policy.keep_us < SHORTEST and not policy.expires:
+        raise InvalidInput("keep must be at least one hour", param="keep", hint='for example, "180d", "84mo" or "7y"')
+    for action in ("function", "soft_delete"):
+        for other in ("anonymise", "children", "soft_delete"):
+            if action != other and getattr(policy, action) and getattr(policy, other):
+                raise InvalidInput(f"{action} cannot be combined with {other}", param=action, hint="remove one of them")
+    if policy.tenant is None:
+        sources = (*policy.all_holds, *_child_holds(policy.children))
+        if policy.tenants is not None or any(isinstance(one, Holds) and one.tenant for one in sources):
+            raise InvalidInput(
+                "tenant = false cannot be combined with tenants or holds.tenant",
+                param="tenant",
+                hint='remove that option, or use a foreign key: tenant = { via = "project_id", column = "org_id" }',
+            )
+
+
+def _child_holds(children: Iterable[Child]) -> Iterator[Holds | RowHold]:
+    for child in children:
+        yield from child.holds
+        yield from _child_holds(child.children)
+
+
+def _read(raw: Mapping[str, Any], readers: Mapping[str, _Reader], parent: str | None = None) -> dict[str, Any]:
+    """Parse each option of a table with its reader."""
+    _check_options(raw, readers, parent or "cleanup")
+    return {name: readers[name](value, f"{parent}.{name}" if parent else name) for name, value in raw.items()}
+
+
+def _holds(raw: object, option: str) -> tuple[Holds | RowHold, ...]:
     if raw is False:
-        return None
-    if not isinstance(raw, Mapping) or not {"table", "object"} <= set(raw):
-        raise InvalidInput(
-            "holds is a table with its table and object, or false",
-            param="holds",
-            hint='as in holds = { table = "legal_hold", object = "note_id", released = "released_at" }',
-        )
-    _check_options(raw, _OF_HOLDS, "holds")
-    return Holds(**{name: _identifier(value, f"holds.{name}") for name, value in raw.items()})
+        return ()
+    return tuple(_hold(one, option) for one in (raw if isinstance(raw, list | tuple) and raw else [raw]))
 
 
-def _children(raw: object, option: str) -> tuple[Child, ...]:
-    if not isinstance(raw, list | tuple) or not all(isinstance(one, Mapping) and len(one) == 2 for one in raw):
-        hint = 'as in children = [{ table = "note_line", column = "note_id" }]'
-        raise InvalidInput("children is a list of tables and columns", param="children", hint=hint)
-    for one in raw:
-        _check_options(one, ("table", "column"), "children")
-    return tuple(
-        Child(_identifier(one["table"], "children.table"), _identifier(one["column"], "children.column")) for one in raw
+def _hold(raw: object, option: str) -> Holds | RowHold:
+    if isinstance(raw, Mapping) and "table" in raw:
+        readers: dict[str, _Reader] = dict.fromkeys(("table", "tenant", "released", "active"), _identifier)
+        holds = Holds(**_read(raw, readers | {"object": _columns, "names": _columns, "where": _condition}, option))
+        if holds.object or (holds.tenant and not holds.names):
+            return holds
+    elif isinstance(raw, Mapping) and {"column", "where"} & set(raw):
+        return RowHold(**_read(raw, {"column": _identifier, "where": _condition}, option))
+    raise InvalidInput(
+        f"{option} must name a column, or a table with its object or tenant, or be false",
+        param="holds",
+        hint='for example, { column = "legal_hold" } or { table = "legal_hold", object = "note_id" }',
     )
 
 
+def _children(raw: object, option: str) -> tuple[Child, ...]:
+    if not isinstance(raw, list | tuple) or not all(_has(one, "table", "column") for one in raw):
+        hint = 'for example, children = [{ table = "note_line", column = "note_id" }]'
+        raise InvalidInput(f"{option} must be a list of tables and columns", param="children", hint=hint)
+    readers = {"table": _identifier, "column": _columns, "where": _condition, "holds": _holds, "children": _children}
+    return tuple(Child(**_read(one, readers, option)) for one in raw)
+
+
+def _has(raw: object, *options: str) -> bool:
+    return isinstance(raw, Mapping) and set(options) <= set(raw)
+
+
+def _tenant(raw: Any, option: str) -> str | Via | None:
+    if not isinstance(raw, Mapping):
+        return None if raw is False else _identifier(raw, option)
+    if not _has(raw, "via", "column"):
+        hint = 'for example, tenant = { via = "project_id", column = "org_id" }'
+        raise InvalidInput("a tenant in another table needs via and column", param=option, hint=hint)
+    return Via(**_read(raw, {"via": _identifiers, "column": _identifier}, option))
+
+
+def _identifiers(raw: object, option: str) -> tuple[str, ...]:
+    return tuple(_identifier(one, option) for one in (raw if isinstance(raw, list | tuple) and raw else [raw]))
+
+
+def _columns(raw: object, option: str) -> Columns:
+    names = _identifiers(raw, option)
+    if len(set(names)) < len(names):
+        raise InvalidInput(f"{option} lists a column twice", param=option)
+    return names[0] if len(names) == 1 else names
+
+
+def _condition(raw: object, option: str) -> str:
+    if not isinstance(raw, str) or not raw.strip() or "\0" in raw:
+        raise InvalidInput(f"{option} must be an SQL condition", param=option, hint="for example, status = 'closed'")
+    return raw.strip()
+
+
+def _share(raw: object, option: str) -> float:
+    if isinstance(raw, str) and (percent := _PERCENT.fullmatch(raw)):
+        raw = float(percent[1]) / 100
+    if isinstance(raw, bool) or not isinstance(raw, int | float) or not 0 < raw <= 1:
+        raise InvalidInput(f"{option} must be above 0 and at most 1", param=option, hint='for example, 0.2 or "20%"')
+    return float(raw)
+
+
 def _anonymise(raw: object, option: str) -> tuple[tuple[str, str | int | None], ...]:
-    """A list of columns that are emptied, or a table of columns and their new values."""
+    """Parse a list of columns to set to NULL, or a table of columns and their new values."""
     if isinstance(raw, list | tuple) and all(isinstance(column, str) for column in raw):
         raw = dict.fromkeys(raw)
     if not isinstance(raw, Mapping) or not all(value is None or isinstance(value, str | int) for value in raw.values()):
-        hint = 'as in anonymise = ["name", "mail"], or anonymise = { name = "deleted" }'
-        raise InvalidInput("anonymise is a list of columns, or a table with their values", param="anonymise", hint=hint)
+        hint = 'for example, anonymise = ["name", "mail"], or anonymise = { name = "deleted" }'
+        raise InvalidInput(
+            "anonymise must be a list of columns, or a table with their values", param="anonymise", hint=hint
+        )
     return tuple((_identifier(column, "anonymise"), value) for column, value in raw.items())
 
 
 def _function(raw: object, option: str) -> object:
     if not callable(raw):
-        raise InvalidInput(f"{option} is a Python function: give the policy in code", param=option)
+        raise InvalidInput(f"{option} must be a Python function: give the policy in code", param=option)
     return raw
 
 
-def _tenants(raw: object, option: str) -> Tenants:
-    if not isinstance(raw, Mapping) or set(raw) != {"table", "column"}:
-        hint = 'as in tenants = { table = "agency", column = "id" }'
-        raise InvalidInput("tenants is a table with its table and column", param="tenants", hint=hint)
-    return Tenants(**{name: _identifier(value, f"tenants.{name}") for name, value in raw.items()})
+def _tenants(raw: Any, option: str) -> Tenants:
+    if not _has(raw, "table", "column"):
+        hint = 'for example, tenants = { table = "agency", column = "id" }'
+        raise InvalidInput("tenants must name a table and a column", param=option, hint=hint)
+    if ("keep" in raw) != ("unit" in raw):
+        hint = 'for example, keep = "retention_days", unit = "d"'
+        raise InvalidInput("tenants.keep and tenants.unit must be given together", param=option, hint=hint)
+    readers: dict[str, _Reader] = dict.fromkeys(("table", "column", "keep"), _identifier)
+    return Tenants(**_read(raw, readers | {"unit": _one_of(PERIOD_UNITS)}, option))
 
 
 def _health(raw: object, option: str) -> Health:
@@ -132,70 +234,79 @@ def _health(raw: object, option: str) -> Health:
 
 
 def _keep(raw: timedelta | float | str, option: str) -> int:
-    """How long rows are kept. A year is 366 days: a row never goes before its anniversary."""
-    years = _YEARS.fullmatch(raw) if isinstance(raw, str) else None
-    keep = int(years[1]) * 366 * DAY if years else duration_us(raw, "keep")
-    if keep < SHORTEST:
-        raise InvalidInput("keep is an hour at least", param="keep", hint='as in keep = "180d" or keep = "7y"')
-    return keep
+    """Parse a retention period into microseconds. Twelve months count as one year."""
+    calendar = _CALENDAR.fullmatch(raw) if isinstance(raw, str) else None
+    if calendar is None:
+        return duration_us(raw, option)
+    years, months = divmod(int(calendar[1]), 12 if calendar[2] == "mo" else 1)
+    return years * PERIOD_UNITS["y"] + months * PERIOD_UNITS["mo"]
 
 
 def _timeout(raw: timedelta | float | str, option: str) -> int:
-    """In milliseconds."""
+    """Parse a timeout into milliseconds."""
     found = duration_us(raw, option) // 1000
     if not 1 <= found <= _LONGEST_MS:
-        raise InvalidInput(f"{option} is from 1 ms to 10 minutes", param=option, hint=f'as in {option} = "500ms"')
+        raise InvalidInput(
+            f"{option} must be from 1 ms to 10 minutes", param=option, hint=f'for example, {option} = "500ms"'
+        )
     return found
 
 
 def _identifier(value: object, option: str) -> str:
-    """The name of a column or, with its schema or without, of a table."""
+    """Validate a column name, or a table name with an optional schema."""
     parts = value.split(".") if isinstance(value, str) else []
     most = 2 if option.endswith("table") else 1
     if not 1 <= len(parts) <= most or not all(map(_NAME.fullmatch, parts)):
         raise InvalidInput(
-            f"{option} is no name that can be used",
+            f"{option} is not a valid name",
             param=option,
-            hint="ASCII letters, digits and _, at most 63, and no digit first",
+            hint="use up to 63 ASCII letters, digits and underscores, not starting with a digit",
         )
     return str(value)
 
 
-def _unit(raw: object, option: str) -> str:
-    if not isinstance(raw, str) or raw not in UNITS:
-        raise InvalidInput(f"unit is one of: {', '.join(UNITS)}", param="unit")
-    return str(raw)
+def _one_of(choices: Mapping[str, int]) -> _Reader:
+    def read(raw: object, option: str) -> str:
+        if not isinstance(raw, str) or raw not in choices:
+            raise InvalidInput(f"{option} must be one of: {', '.join(choices)}", param=option)
+        return raw
+
+    return read
 
 
 def _database(raw: object, option: str) -> str:
     if not isinstance(raw, str):
-        raise InvalidInput("database must be text", param="database", hint="a URL, or env:NAME of a variable with it")
+        raise InvalidInput("database must be text", param="database", hint="use a URL or env:NAME")
     return raw
 
 
 def _switch(raw: object, option: str) -> bool:
     if not isinstance(raw, bool):
-        raise InvalidInput(f"{option} is true or false", param=option)
+        raise InvalidInput(f"{option} must be true or false", param=option)
     return raw
 
 
 def _count(most: int) -> Callable[[object, str], int]:
     def read(raw: object, option: str) -> int:
         if isinstance(raw, bool) or not isinstance(raw, int) or not 1 <= raw <= most:
-            raise InvalidInput(f"{option} is a whole number from 1 to {most:,}", param=option)
+            raise InvalidInput(f"{option} must be a whole number from 1 to {most:,}", param=option)
         return raw
 
     return read
 
 
-_READERS: Final[Mapping[str, Callable[[Any, str], Any]]] = {
+_READERS: Final[Mapping[str, _Reader]] = {
     "table": _identifier,
-    "tenant": _identifier,
+    "tenant": _tenant,
     "age": _identifier,
     "keep": _keep,
     "holds": _holds,
-    "key": _identifier,
-    "unit": _unit,
+    "key": _columns,
+    "unit": _one_of(UNITS),
+    "expires": _identifier,
+    "where": _condition,
+    "soft_delete": _identifier,
+    "max_share": _share,
     "children": _children,
     "anonymise": _anonymise,
     "function": _function,
@@ -218,5 +329,5 @@ def _check_options(values: object, known: Iterable[str], where: str) -> None:
     for option in values:
         if option not in known:
             near = difflib.get_close_matches(str(option), known, 1)
-            hint = f"did you mean {near[0]}?" if near else f"there are: {', '.join(known)}"
+            hint = f"did you mean {near[0]}?" if near else f"valid options: {', '.join(known)}"
             raise InvalidInput(f"{where}.{option} is not known", param="cleanup", hint=hint)

@@ -1,6 +1,6 @@
-"""Retention policies: which rows of a table go, when, and where the legal holds are that keep them.
+"""Cleanup policies: which rows of a table are deleted, when, and which legal holds protect them.
 
-Tables and columns are given by their names.
+A policy only names tables and columns. :mod:`redrive.cleanup.schema` resolves the names against a database.
 """
 
 from __future__ import annotations
@@ -13,91 +13,127 @@ from functools import lru_cache
 from typing import Any, Final
 
 from redrive.domain.payload import canonical_json
+from redrive.domain.units import DAY, HOUR, SECOND
 
 UNITS: Final = {"s": 1_000_000, "ms": 1000, "us": 1}
-"""What a number in the age column may count, and how many microseconds that is."""
+"""Units of numeric timestamps, in microseconds."""
+PERIOD_UNITS: Final = {"s": SECOND, "h": HOUR, "d": DAY, "w": 7 * DAY, "mo": 31 * DAY, "y": 366 * DAY}
+"""Units of retention periods. Months and years have their greatest length, so no row is deleted early."""
+SHORTEST: Final = HOUR
+"""Minimum retention period."""
 BATCH: Final = 5000
 PARTITION: Final = 50_000
 LOCK_MS: Final = 500
-"""Longest wait for a lock: less than PostgreSQL's ``deadlock_timeout``."""
+"""Default lock timeout, which is below PostgreSQL's default ``deadlock_timeout``."""
 STATEMENT_MS: Final = 15_000
-_HOW: Final = frozenset(
-    {"database", "batch", "partition", "divide", "tenants", "health", "lock_timeout", "statement_timeout"}
-)
-"""Fields that say how rows go, but not which: no part of a policy's version."""
+REFLECTED: Final = "reflected: "
+"""Prefix of the terms in a sweep's subject that depend on the live schema."""
 
-Function = Callable[[Any, Sequence[str | int]], object]
-"""Does away with rows: called with a SQLAlchemy connection, in the batch's transaction, and with the rows' keys."""
+Columns = str | tuple[str, ...]
+"""One column, or the columns of a composite key."""
+Function = Callable[[Any, Sequence[Any]], object]
+"""Removes rows. Receives the batch's SQLAlchemy connection and the rows' keys, which are tuples if composite."""
 Divide = Callable[[Any, datetime], Iterable[Mapping[str, Any]]]
-"""Yields a sweep's partitions: called with a SQLAlchemy connection, and with the time before which rows go."""
+"""Yields a sweep's partitions. Receives a SQLAlchemy connection and the cutoff time."""
+
+
+def as_tuple(columns: Columns | None) -> tuple[str, ...]:
+    """Return zero, one or several column names as a tuple."""
+    return (columns,) if isinstance(columns, str) else columns or ()
 
 
 @dataclass(frozen=True, slots=True)
 class Holds:
-    """A table of legal holds, which has a row for each case. A swept row is held while any open case names it."""
+    """A table with one row per legal hold. A swept row is held while any open hold matches it."""
 
     table: str
-    object: str
-    """The column that names the held row. A case that has nothing there holds every row of its tenant."""
+    object: Columns | None = None
+    """Identifies the held row. A hold without an object covers every row of its tenant."""
     tenant: str | None = None
-    """The column with the case's tenant. A case that has nothing there is about every tenant."""
+    """The hold's tenant. A hold without a tenant applies to every tenant."""
     released: str | None = None
-    """The column that is set once the case is over. If there is none, a case ends when its row is deleted."""
-    names: str | None = None
-    """The column of the swept table whose value ``object`` has; its key, if none is given."""
+    """A time or flag that is set when the hold ends."""
+    names: Columns | None = None
+    """The columns of the swept table that ``object`` refers to. Defaults to the key."""
+    active: str | None = None
+    """A flag that is false once the hold has ended."""
+    where: str | None = None
+    """SQL condition. Holds for which it is false are ignored."""
+
+    def __str__(self) -> str:
+        return self.table if self.where is None else f"{self.table} ({self.where})"
+
+
+@dataclass(frozen=True, slots=True)
+class RowHold:
+    """A legal hold stored on the row itself. If both fields are given, both must apply."""
+
+    column: str | None = None
+    """A flag, or the time until which the row is held."""
+    where: str | None = None
+    """SQL condition. The row is held unless it is false."""
+
+    def __str__(self) -> str:
+        return " and ".join(filter(None, (self.column, self.where)))
+
+
+@dataclass(frozen=True, slots=True)
+class Via:
+    """A tenant stored in another table: follow the foreign-key columns in ``via``, then read ``column``."""
+
+    via: tuple[str, ...]
+    column: str
+
+    def __str__(self) -> str:
+        return ".".join((*self.via, self.column))
 
 
 @dataclass(frozen=True, slots=True)
 class HoldSource:
-    """Where one policy finds legal holds on the rows of its table.
-
-    Policies share their sources, since a row stays if any of them finds a hold on it.
-    """
+    """One policy's holds on its table, as recorded in the version and subject of policies that share the table."""
 
     table: str
-    """The table whose rows are held, with three of its columns."""
-    key: str
-    tenant: str
+    key: Columns
+    tenant: str | Via | None
     age: str
-    """It finds no holds, but helps to tell whether a table is the one that the policy means."""
     unit: str | None
-    """What a number counts that says when a case was over."""
-    holds: Holds
+    holds: Holds | RowHold
     elsewhere: bool = False
-    """Whether it comes from a policy that names its database in another way, which may mean the same one or not."""
-
-    @property
-    def named(self) -> str:
-        """The column of the table by which cases name its rows."""
-        return self.holds.names or self.key
+    """Whether that policy has a different ``database`` setting, which may still refer to the same database."""
 
 
 @dataclass(frozen=True, slots=True)
 class Child:
-    """A table whose rows go together with the swept row that ``column`` refers to, and before it."""
+    """A table whose rows are deleted together with the parent row that ``column`` refers to."""
 
     table: str
-    column: str
+    column: Columns
     sources: tuple[HoldSource, ...] = ()
-    """Where policies of the child's own table find holds. A child that is held stays, and its row with it."""
+    """Holds that other policies declare on a table of this name."""
+    where: str | None = None
+    holds: tuple[Holds | RowHold, ...] = ()
+    children: tuple[Child, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Tenants:
-    """The application's table of its tenants, and the column that names them as the swept rows do."""
+    """The application's tenants table, and the column that identifies a tenant."""
 
     table: str
     column: str
+    keep: str | None = None
+    """The column with the tenant's own retention period, counted in ``unit``."""
+    unit: str = "d"
 
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """What makes a sweep wait. It is looked at every few seconds, before a batch."""
+    """Conditions that pause a sweep. They are checked between batches, every few seconds."""
 
     replica_lag_us: int | None = None
     """A standby is further behind than this."""
     wal_backlog: int | None = None
-    """A replication slot keeps more bytes of the write-ahead log than this."""
+    """A replication slot retains more bytes of the write-ahead log than this."""
     vacuum: bool = False
     """The table is being vacuumed."""
     query: str | None = None
@@ -106,145 +142,185 @@ class Health:
 
 @dataclass(frozen=True, slots=True)
 class RetentionPolicy:
-    """Which rows of a table go, when and how. The table's name may have its schema before it."""
+    """Which rows of a table are removed, when and how. Table names may be qualified with a schema."""
 
     name: str
     table: str
-    tenant: str
-    """The column that says whose row it is."""
+    tenant: str | Via | None
+    """The tenant column, the path to it, or None if the table has no tenants."""
     age: str
-    """The column that says how old a row is."""
+    """The timestamp column from which ``keep_us`` is counted."""
     keep_us: int
     holds: Holds | None
-    key: str = "id"
-    """The primary key, or another column that is unique by itself."""
+    """The first hold table, whose version is recorded on receipts. See :attr:`all_holds`."""
+    key: Columns = "id"
+    """The primary key, or another unique key."""
     unit: str | None = None
-    """What the age column counts since 1970, where it holds numbers: ``s``, ``ms`` or ``us``."""
+    """The unit of numeric timestamps: ``s``, ``ms`` or ``us`` since 1970."""
     children: tuple[Child, ...] = ()
     anonymise: tuple[tuple[str, str | int | None], ...] = ()
-    """Columns and their new values. The rows then stay."""
+    """Columns to overwrite instead of deleting the row, with their new values."""
     function: Function | None = None
-    """Does away with the rows, where they are not simply deleted."""
+    """Called to remove the rows instead of deleting them."""
     database: str | None = None
-    """The database's URL, or ``env:NAME`` of the variable that has it; the ledger's own, if none is given."""
+    """The database URL, or ``env:NAME``. Defaults to the ledger's database."""
     enabled: bool = True
     batch: int = BATCH
-    """Most rows that go in one transaction."""
+    """Maximum rows per transaction."""
     partition: int = PARTITION
-    """Most rows of one delivery."""
+    """Maximum rows per delivery."""
     divide: Divide | None = None
-    """Yields a sweep's partitions. Without it, each tenant that has old rows gets one, or several."""
+    """Yields a sweep's partitions. By default, each tenant with expired rows gets one or more."""
     tenants: Tenants | None = None
-    """By this a report tells a tenant that is gone from one that has no old rows."""
     health: Health = Health()
     lock_timeout: int = LOCK_MS
-    """Milliseconds that a batch waits for a lock on PostgreSQL, before a smaller one follows."""
+    """Milliseconds that a batch waits for a lock on PostgreSQL before it is retried with fewer rows."""
     statement_timeout: int = STATEMENT_MS
-    """Milliseconds that each statement of a batch may take on PostgreSQL, without the wait for locks."""
+    """Milliseconds that each statement of a batch may take on PostgreSQL, excluding lock waits."""
     others: tuple[HoldSource, ...] = ()
-    """Where other policies find holds on a table of this name. They count here too, if it is the same table."""
+    """Holds that other policies declare on a table of this name."""
+    where: str | None = None
+    """SQL condition that a row must match to be removed."""
+    extra_holds: tuple[Holds | RowHold, ...] = ()
+    """Hold sources in addition to ``holds``."""
+    expires: bool = False
+    """Whether ``age`` is an expiry time, which makes ``keep_us`` a grace period."""
+    soft_delete: str | None = None
+    """A time or flag to set instead of deleting the row."""
+    max_share: float | None = None
+    """The largest fraction of a table that a sweep may remove without confirmation."""
+    peers: tuple[RetentionPolicy, ...] = ()
+    """The application's other policies, which protect any of their rows that this one reaches."""
 
     @property
-    def source(self) -> HoldSource | None:
-        """Where it finds holds itself; None if it has none to look for."""
-        if self.holds is None:
-            return None
-        return HoldSource(self.table, self.key, self.tenant, self.age, self.unit, self.holds)
+    def key_columns(self) -> tuple[str, ...]:
+        """The columns of ``key``."""
+        return as_tuple(self.key)
 
     @property
-    def row_sources(self) -> tuple[HoldSource, ...]:
-        """Where holds on the rows themselves are found, by this policy and by others."""
-        return self.others if self.source is None else (self.source, *self.others)
+    def all_holds(self) -> tuple[Holds | RowHold, ...]:
+        """Every hold source that this policy declares on its own table."""
+        return self.extra_holds if self.holds is None else (self.holds, *self.extra_holds)
 
     @property
-    def child_sources(self) -> tuple[HoldSource, ...]:
-        """Where holds on children of the rows are found."""
-        return tuple(source for child in self.children for source in child.sources)
+    def deletes(self) -> bool:
+        """Whether rows leave the table, as opposed to being anonymised or soft-deleted."""
+        return not self.anonymise and self.soft_delete is None
 
     @property
-    def sources(self) -> tuple[HoldSource, ...]:
-        """All places where a hold may be that keeps a row."""
-        return (*self.row_sources, *self.child_sources)
+    def periods(self) -> Tenants | None:
+        """The tenants table, if it stores retention periods."""
+        return self.tenants if self.tenants is not None and self.tenants.keep is not None else None
 
     @property
     def version(self) -> str:
-        """Twelve characters that stand for the policy on receipts. Whatever changes which rows go changes them."""
+        """A 12-character digest of the options that select rows. Recorded on receipts."""
         return _version(self)
 
     @property
     def subject(self) -> str:
-        """What a sweep by this policy is allowed to do, in one line that is put on record when it begins.
+        """The rows and the action that a sweep is authorised for, recorded when it begins.
 
-        First come the table and its columns, the holds on its rows, and whether these are deleted, anonymised or given
-        to a function. Behind that, each after a semicolon, come the holds on children. How long rows are kept is no
-        part of it: that may change meanwhile, see :mod:`redrive.cleanup.cleaner`.
+        The table, its holds and the action come first, followed by the holds on children, separated by semicolons.
+        The retention period is left out because it may be lengthened during a sweep.
         """
-        about = [self.table, self.key, self.tenant, self.age, self.unit or "-"]
-        if self.holds is not None:
-            about += ["holds", *_hold_terms(self.holds)]
-        about += sorted(" ".join(["also", one.tenant, *_hold_terms(one.holds)]) for one in self.others)
+        about = [self.table, ",".join(self.key_columns), str(self.tenant or "-"), self.age, self.unit or "-"]
+        about += [f"holds {terms(holds)}" for holds in self.all_holds]
+        about += sorted(f"also {one.tenant} {terms(one.holds)}" for one in self.others)
+        if self.where is not None:
+            about += ["where", _escaped(self.where)]
+        if self.periods is not None:
+            about += ["periods", terms(self.periods)]
         if self.function is not None:
             about.append("function")
         elif self.anonymise:
             about += ["anonymise", *sorted(name for name, _ in self.anonymise)]
-        held = {" ".join([one.table, one.tenant, *_hold_terms(one.holds)]) for one in self.child_sources}
+        elif self.soft_delete is not None:
+            about += ["soft_delete", self.soft_delete]
+        held = {f"{one.table} {one.tenant} {terms(one.holds)}" for child in self.children for one in child.sources}
         return "; ".join([" ".join(about), *sorted(held)])
 
     def may_do(self, subject: str) -> bool:
-        """Whether a worker with this policy may go on with a sweep that began with this ``subject``.
+        """Return whether this policy matches a sweep's ``subject``, or differs only by more holds on children.
 
-        It may if its own is the same, or differs only by more holds on children.
+        Terms that depend on the schema are left to :meth:`redrive.cleanup.graph.Graph.may_do`.
         """
         (began, *held), (now, *known) = subject.split("; "), self.subject.split("; ")
+        held = [term for term in held if not term.startswith(REFLECTED)]
         return now == began and set(held) <= set(known)
 
 
-def _hold_terms(holds: Holds) -> list[str]:
-    return [f"{name}={value}" for name, value in asdict(holds).items() if value is not None]
+def terms(options: Holds | RowHold | Tenants) -> str:
+    """Format a group of options for a sweep's subject."""
+    return _escaped(" ".join(f"{name}={value}" for name, value in asdict(options).items() if value is not None))
+
+
+def _escaped(text: str) -> str:
+    return text.replace(";", ";,")  # "; " separates the terms of a subject
 
 
 def with_shared_sources(policies: Mapping[str, RetentionPolicy]) -> dict[str, RetentionPolicy]:
-    """The same policies, each with all places where the others find holds on its table, or on a child's.
-
-    Policies may name one table in two ways: with its schema or without, in capitals or not. And they may name one
-    database by its URL and by a variable that only some processes have. So here a table counts as the same if its last
-    name is. Whether it is, :func:`redrive.cleanup.schema.with_sources_here` finds out from the database.
-    """
-    found = {}
-    for name, policy in policies.items():
-        rest = [one for other, one in policies.items() if other != name]
-        children = (replace(child, sources=_shared(child.table, policy, rest)) for child in policy.children)
-        found[name] = replace(policy, others=_shared(policy.table, policy, rest), children=tuple(children))
-    return found
+    """Return the policies with ``peers``, ``others`` and their children's ``sources`` filled in."""
+    alone = {name: _with_peers(policy, ()) for name, policy in policies.items()}
+    return {
+        name: _with_peers(policy, tuple(peer for other, peer in alone.items() if other != name))
+        for name, policy in alone.items()
+    }
 
 
-def _shared(table: str, policy: RetentionPolicy, rest: Iterable[RetentionPolicy]) -> tuple[HoldSource, ...]:
-    """Where the rest of the policies find holds on a table of this name, and ``policy`` itself does not."""
-    found = dict.fromkeys(  # each once
-        replace(one.source, elsewhere=one.database != policy.database)
-        for one in rest
-        if one.source is not None and _last_name(one.table) == _last_name(table)
-    )
-    return tuple(source for source in found if replace(source, elsewhere=False) != policy.source)
+def _with_peers(policy: RetentionPolicy, peers: tuple[RetentionPolicy, ...]) -> RetentionPolicy:
+    def shared(table: str) -> tuple[HoldSource, ...]:
+        found = dict.fromkeys(
+            replace(source, elsewhere=peer.database != policy.database)
+            for peer in peers
+            if last_name(peer.table) == last_name(table)
+            for source in _sources(peer)
+        )
+        return tuple(source for source in found if replace(source, elsewhere=False) not in _sources(policy))
+
+    children = tuple(replace(child, sources=shared(child.table)) for child in policy.children)
+    return replace(policy, peers=peers, others=shared(policy.table), children=children)
 
 
-def _last_name(table: str) -> str:
+def _sources(policy: RetentionPolicy) -> list[HoldSource]:
+    return [
+        HoldSource(policy.table, policy.key, policy.tenant, policy.age, policy.unit, one) for one in policy.all_holds
+    ]
+
+
+def last_name(table: str) -> str:
+    """Return a table's name in lower case, without its schema."""
     return table.rpartition(".")[2].lower()
+
+
+_UNVERSIONED: Final = frozenset(
+    {"database", "batch", "partition", "divide", "tenants", "health", "lock_timeout", "statement_timeout"}
+)
+_OMITTED_IF_UNSET: Final = frozenset({"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers"})
 
 
 @lru_cache
 def _version(policy: RetentionPolicy) -> str:
-    """Made once for each policy, and not for each of its batches."""
-    fields = asdict(replace(policy, function=None, divide=None))
-    terms: dict[str, Any] = {name: value for name, value in fields.items() if name not in _HOW}
-    terms["function"] = None if policy.function is None else getattr(policy.function, "__qualname__", "function")
-    # Receipts have a policy's version, so it must be the same in every release. In it, each source is a policy that has
-    # no name.
-    nameless = asdict(RetentionPolicy("", "", "", "", 0, None))
-    terms["elsewhere"] = False
-    terms["others"] = [nameless | source for source in fields["others"]]
-    terms["children"] = [
-        {"table": child["table"], "column": child["column"], "policies": [nameless | one for one in child["sources"]]}
+    """Compute a policy's version.
+
+    Receipts store it, so the hashed document must be identical in every release: a new option appears only when it is
+    set, and a shared hold source is encoded as a policy without a name.
+    """
+
+    def document(one: RetentionPolicy) -> dict[str, Any]:
+        return asdict(one, dict_factory=lambda pairs: {k: v for k, v in pairs if v or k not in _OMITTED_IF_UNSET})
+
+    fields = document(replace(policy, function=None, divide=None, max_share=None, peers=()))
+    hashed = {name: value for name, value in fields.items() if name not in _UNVERSIONED}
+    hashed["function"] = None if policy.function is None else getattr(policy.function, "__qualname__", "function")
+    if policy.periods is not None:
+        hashed["tenants"] = fields["tenants"]
+    nameless = document(RetentionPolicy("", "", "", "", 0, None))
+    hashed["elsewhere"] = False
+    hashed["others"] = [nameless | source for source in fields["others"]]
+    hashed["children"] = [
+        {name: value for name, value in child.items() if value and name != "sources"}
+        | {"policies": [nameless | source for source in child["sources"]]}
         for child in fields["children"]
     ]
-    return hashlib.sha256(canonical_json(terms)).hexdigest()[:12]
+    return hashlib.sha256(canonical_json(hashed)).hexdigest()[:12]

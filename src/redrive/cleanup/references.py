@@ -1,131 +1,188 @@
-"""Foreign keys of a swept database: which other tables refer to rows that go, and what that does to them."""
+"""The catalog of a swept database: tables, indexes, partitions and foreign keys."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import groupby
 
+import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.columns import quoted, split_name
-from redrive.cleanup.policy import Holds, RetentionPolicy
+from redrive.cleanup.columns import Types, quoted, split_name, types_of
+from redrive.cleanup.policy import last_name
 from redrive.cleanup.tables import dialect_of, statement
-from redrive.errors import ConfigError
 
 
 @dataclass(frozen=True, slots=True)
 class ForeignKey:
-    """One table's reference to another. Each of its ``columns`` refers to the one at its place in ``referred``."""
+    """A foreign key from ``columns`` of ``table`` to the ``referred`` columns of ``to``."""
 
     table: str
     columns: tuple[str, ...]
     to: str
     referred: tuple[str, ...]
     action: str
-    """What happens to the table's rows when the one goes that they refer to: ``CASCADE``, for example."""
+    """The ON DELETE action, such as ``CASCADE``."""
+
+    @property
+    def pairs(self) -> set[tuple[str, str]]:
+        """Each column with the column that it refers to."""
+        return set(zip(self.columns, self.referred, strict=True))
 
 
-class ForeignKeys:
-    """All foreign keys of a database. Tables may be named in any way that the database understands."""
+class Catalog:
+    """Cached reflection over one connection. Methods accept any spelling of a table name that the database accepts."""
 
     def __init__(self, db: Connection) -> None:
-        self._db = db
-        self._all = list[ForeignKey]()
-        rows = db.execute(statement("foreign_keys", dialect_of(db))).all()
-        for (table, _), pairs in groupby(rows, key=lambda row: (row[0], row[1])):
-            _, _, own, to, referred, action = zip(*pairs, strict=True)
-            self._all.append(ForeignKey(_unquoted(table), own, _unquoted(to[0]), referred, action[0]))
+        self.db = db
+        self.is_postgres = db.dialect.name == "postgresql"
+        self.types: dict[str, Types] = {}
+        """The column types of every table reflected so far."""
+        self._inspector = sa.inspect(db)
+        self._names: dict[str, str] = {}
+        inheritance = db.execute(statement("inheritance")).all() if self.is_postgres else []
+        self._heirs: dict[str, list[str]] = {}
+        for heir, parent, _ in inheritance:
+            self._heirs.setdefault(_unquoted(parent), []).append(_unquoted(heir))
+        self._partitioned = {_unquoted(parent) for _, parent, partitioned in inheritance if partitioned}
+
+    # Tables
 
     def known_as(self, table: str) -> str:
-        """See :func:`known_as`."""
-        return known_as(self._db, table)
+        """Return a table's canonical name."""
+        if table not in self._names:
+            if self.is_postgres:
+                name = _unquoted(self.db.execute(statement("known_as"), {"name": quoted(table)}).scalar_one())
+            else:
+                name = _spelled(split_name(table)[1], self._inspector.get_table_names())
+            self._names[table] = name
+        return self._names[table]
+
+    def columns(self, table: str) -> Types:
+        """Return a table's column types. Raises :class:`ConfigError` if the table does not exist."""
+        if table not in self.types:
+            self.types[table] = types_of(self.db, table)
+        return self.types[table]
+
+    def required(self, table: str) -> set[str]:
+        """Return the NOT NULL columns."""
+        schema, name = split_name(table)
+        return {one["name"] for one in self._inspector.get_columns(name, schema) if not one["nullable"]}
+
+    def type_column(self, table: str, column: str) -> str | None:
+        """Return the column that makes a reference polymorphic, such as ``record_type`` for ``record_id``."""
+        stem = re.sub(r"_?(uuid|id|pk|key)$", "", column.lower()).replace("_", "")
+        pattern = rf"{re.escape(stem)}((content)?type|kind|class|model|table)(id|name)?"
+        if stem in ("object", "record", "row", "entity"):
+            pattern += "|contenttype(id)?|(table|model)(name)?"
+        found = (name for name in self.columns(table) if re.fullmatch(pattern, name.lower().replace("_", "")))
+        return next(found, None) if stem else None
+
+    def parts(self, table: str) -> list[str]:
+        """Return a table and all its partitions and inheriting tables."""
+        found = [self.known_as(table)]
+        for name in found:
+            found.extend(self._heirs.get(name, ()))
+        return found
+
+    def is_partitioned(self, table: str) -> bool:
+        """Return whether a table has partitions."""
+        return self.known_as(table) in self._partitioned
+
+    def partition_of(self, table: str) -> list[str]:
+        """Return the partitioned tables that contain this one."""
+        return [whole for whole in sorted(self._partitioned) if self.known_as(table) in self.parts(whole)[1:]]
+
+    def overlap(self, one: str, other: str) -> bool:
+        """Return whether two names can reach the same rows."""
+        return not set(self.parts(one)).isdisjoint(self.parts(other))
+
+    def is_view_of(self, view: str, table: str) -> bool:
+        """Return whether ``view`` is a view whose definition mentions the table, directly or through other views."""
+        schema, name = split_name(view)
+        views = {one.lower(): one for one in self._inspector.get_view_names(schema)}
+        words = {name.lower()} & set(views)
+        while pending := words & set(views):
+            definition = self._inspector.get_view_definition(views.pop(pending.pop()), schema)
+            words.update(re.findall(r"\w+", definition.lower()))
+        return bool(words) and any(last_name(one) in words for one in (*self.parts(table), *self.partition_of(table)))
+
+    # Indexes
+
+    def primary_key(self, table: str) -> tuple[str, ...]:
+        """Return the primary key's columns, if there is one."""
+        schema, name = split_name(table)
+        return tuple(self._inspector.get_pk_constraint(name, schema)["constrained_columns"])
+
+    def unique_keys(self, table: str) -> list[tuple[str, ...]]:
+        """Return the unique keys, starting with the primary key."""
+        if self.is_postgres:
+            return [tuple(key) for key in self.db.scalars(statement("unique_keys"), {"name": quoted(table)})]
+        return [columns for columns, unique in self._indexes(table) if unique and columns and all(columns)]
+
+    def is_unique(self, table: str, columns: Sequence[str]) -> bool:
+        """Return whether the database guarantees that the columns identify one row."""
+        return any(set(key) <= set(columns) for key in self.unique_keys(table))
+
+    def has_index(self, table: str, columns: Sequence[str]) -> bool:
+        """Return whether an index begins with the columns, on the table or on each of its partitions."""
+        if any(found[: len(columns)] == tuple(columns) for found, _ in self._indexes(table)):
+            return True
+        partitions = self._heirs.get(self.known_as(table), ())
+        return self.is_partitioned(table) and all(self.has_index(one, columns) for one in partitions)
+
+    def _indexes(self, table: str) -> list[tuple[tuple[str, ...], bool]]:
+        """Return the columns and uniqueness of each complete index. An expression appears as an empty name."""
+        schema, name = split_name(table)
+        found = [(self.primary_key(table), True)]
+        if self.is_postgres:
+            return found + [
+                (tuple(column or "" for column in index["column_names"]), index["unique"])
+                for index in self._inspector.get_indexes(name, schema)
+                if "postgresql_where" not in index.get("dialect_options", {})
+            ]
+        rows = self.db.execute(statement("index_columns", "sqlite"), {"name": name}).all()
+        indexes = groupby(rows, key=lambda row: (row[0], row[1]))
+        return found + [(tuple(row[2] or "" for row in group), bool(unique)) for (_, unique), group in indexes]
+
+    # Foreign keys
 
     def to(self, table: str) -> list[ForeignKey]:
-        """Those that refer to a table."""
-        name = self.known_as(table)
-        return [one for one in self._all if self._same(one.to, name)]
+        """Return the foreign keys that refer to a table or to one of its partitions."""
+        parts = self.parts(table)
+        found = [self._normalised(key) for key in self._foreign_keys if key.to in parts]
+        # PostgreSQL repeats a foreign key for each partition of the table that it refers to.
+        return [key for key in found if key.to == parts[0] or replace(key, to=parts[0]) not in found]
 
     def of(self, table: str) -> list[ForeignKey]:
-        """Those that a table has."""
-        name = self.known_as(table)
-        return [one for one in self._all if self._same(one.table, name)]
+        """Return the foreign keys that apply to rows of a table, including those declared on single partitions."""
+        tables = {*self.parts(table), *self.partition_of(table)}
+        found = [self._normalised(key) for key in self._foreign_keys if key.table in tables]
+        return [key for key in found if not any(replace(key, to=whole) in found for whole in self.partition_of(key.to))]
 
-    def cases(self, policy: RetentionPolicy) -> set[str]:
-        """The tables whose cases may keep a policy's rows."""
-        return {self.known_as(source.holds.table) for source in policy.sources}
+    @cached_property
+    def _foreign_keys(self) -> list[ForeignKey]:
+        found = []
+        rows = self.db.execute(statement("foreign_keys", dialect_of(self.db))).all()
+        for (table, _), pairs in groupby(rows, key=lambda row: (row[0], row[1])):
+            _, _, own, to, referred, action = zip(*pairs, strict=True)
+            parent = _unquoted(to[0]) if self.is_postgres else self.known_as(to[0])
+            if self.is_postgres or (all(referred) and self._inspector.has_table(parent)):
+                found.append(ForeignKey(_unquoted(table), own, parent, referred, action[0]))
+        return found
 
-    def column(self, key: ForeignKey, referred: str) -> str | None:
-        """Which column of a foreign key refers to one of the other table."""
-        pairs = zip(key.columns, key.referred, strict=True)
-        return next((own for own, other in pairs if self._same(other, referred)), None)
-
-    def sharing(self, table: str, key: str) -> str | None:
-        """The table that a table is a partition of, if other partitions' rows may have the same keys."""
-        if self._db.dialect.name == "sqlite":
-            return None
-        whole: str | None = self._db.scalar(statement("shared_keys"), {"name": quoted(table), "key": key})
-        return whole
-
-    def _same(self, one: str, other: str) -> bool:
-        return one.lower() == other.lower() if self._db.dialect.name == "sqlite" else one == other
-
-
-def known_as(db: Connection, table: str) -> str:
-    """A table's name, the same however a policy spells it. On SQLite it is in small letters."""
-    if db.dialect.name == "sqlite":
-        return split_name(table)[1].lower()
-    return _unquoted(db.execute(statement("known_as"), {"name": quoted(table)}).scalar_one())
+    def _normalised(self, key: ForeignKey) -> ForeignKey:
+        """Correct the case of the referred columns, which SQLite reports as they were typed."""
+        if self.is_postgres:
+            return key
+        return replace(key, referred=tuple(_spelled(name, list(self.columns(key.to))) for name in key.referred))
 
 
-def check_children(keys: ForeignKeys, policy: RetentionPolicy) -> None:
-    """Raises :class:`ConfigError` for a child whose rows would go with rows that they do not belong to."""
-    declared = {(keys.known_as(child.table), child.column) for child in policy.children}
-    own, cases = keys.known_as(policy.table), keys.cases(policy)
-    if policy.children and (whole := keys.sharing(policy.table, policy.key)):
-        raise ConfigError(
-            f"{policy.table}.{policy.key} is not unique in all of {whole}: children of others would go",
-            param="children",
-            hint="give a function that does away with the rows",
-        )
-    for child in policy.children:
-        name = keys.known_as(child.table)
-        if name == own or name in cases:
-            what = "rows that are held" if name == own else "the cases themselves"
-            raise ConfigError(f"{child.table} cannot be among the children: {what} would go", param="children")
-        refers = [
-            (one, one.referred[one.columns.index(child.column)])
-            for one in keys.of(child.table)
-            if child.column in one.columns
-        ]
-        right = [
-            column
-            for one in keys.to(policy.table)
-            if keys.known_as(one.table) == name and (column := keys.column(one, policy.key))
-        ]
-        strange = refers and not any((keys.known_as(one.to), column) in declared for one, column in refers)
-        if child.column not in right and (right or strange):
-            raise ConfigError(
-                f"{child.table}.{child.column} does not refer to {policy.table}.{policy.key}: rows of others would go",
-                param="children",
-                hint=f'column = "{right[0]}"' if right else "name the column that has the key of the row that goes",
-            )
-
-
-def keeping_cases(keys: ForeignKeys, policy: RetentionPolicy) -> dict[Holds, ForeignKey]:
-    """Holds whose cases refer to the row that they name by a foreign key, and that key.
-
-    Such a row stays even once its case is closed. The database would refuse to delete it, and all others of its batch,
-    or would delete the case with it. If the key is ``ON DELETE SET NULL``, neither happens, and the row can go.
-    """
-    # Anonymised rows stay anyway, and a function has its own way with its rows. Then only children are deleted here.
-    deletes = not policy.anonymise and policy.function is None
-    return {
-        source.holds: key
-        for source in (policy.sources if deletes else policy.child_sources)
-        for key in keys.to(source.table)
-        if key.action != "SET NULL" and keys.known_as(key.table) == keys.known_as(source.holds.table)
-        if keys.column(key, source.named) == source.holds.object
-    }
+def _spelled(name: str, known: Sequence[str]) -> str:
+    return next((one for one in known if one.lower() == name.lower()), name)
 
 
 def _unquoted(name: str) -> str:

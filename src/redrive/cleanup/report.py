@@ -21,7 +21,19 @@ from redrive.ledger.records import Record
 
 PAGE: Final = 1000
 _LOOKED: Final = 20
-_WORST: Final = ("dead", "running", "waiting", "cancelled", "disabled", "done", "narrowed", "held", "empty", "gone")
+_WORST: Final = (
+    "dead",
+    "running",
+    "waiting",
+    "cancelled",
+    "disabled",
+    "blocked",
+    "done",
+    "narrowed",
+    "held",
+    "empty",
+    "gone",
+)
 """States of partitions, the worst first. A tenant has the worst that any of its partitions has."""
 Standing = Callable[[str], str]
 """Says in one word where a delivery stands on the ledger."""

@@ -1,165 +1,169 @@
-"""Statements that find and delete the rows of a policy's table that may go.
+"""Statements that find, count, lock and remove the expired rows of a policy's table.
 
-Names were checked, and are quoted; every value is a parameter.
+Names are validated and quoted, and values are parameters. The only SQL text is the policy's own ``where`` options.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
-from functools import wraps
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from functools import cached_property, wraps
 from typing import Any, Final, Self
 
 import sqlalchemy as sa
-from sqlalchemy import ColumnElement, Connection, and_, not_, or_
+from sqlalchemy import ColumnElement, Connection, and_, or_
 from sqlalchemy.dialects.postgresql import aggregate_order_by, array
-from sqlalchemy.types import NullType
 
-from redrive.cleanup.columns import TEXT, is_typed, moment, parameter, read, table_of, uncut
-from redrive.cleanup.holds import folded, unheld
-from redrive.cleanup.policy import UNITS, Child, RetentionPolicy
-from redrive.cleanup.schema import Schema, columns_of, read_schema, with_sources_here
-from redrive.domain.units import DAY
+from redrive.cleanup import times
+from redrive.cleanup.columns import NUMBERS, TEXT, any_row, condition, equal, is_typed, parameter, read, uncut
+from redrive.cleanup.conditions import Conditions, Test, among
+from redrive.cleanup.graph import Graph
+from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.schema import read_schema
+from redrive.cleanup.scope import ALL_ROWS, Counts, Key, Place, Scope, Value
 
-Value = str | int
-Place = Sequence[Value]
-"""Where a row stands in the order in which rows go: its age and its key."""
+__all__ = ["Asked", "Counts", "Place", "Rows", "Scope", "Value"]
+
 _BYTES: Final = sa.LargeBinary()
 _LIMIT: Final = sa.bindparam("1limit", type_=sa.Integer())
-"""Parameters' names begin with a digit, as no column's does: in an UPDATE, SQLAlchemy takes a parameter that is named
-like a column for the column's new value."""
+_CUTOFF: Final = sa.bindparam("1cutoff", type_=sa.BigInteger())
+_SINCE: Final = sa.bindparam("1since", type_=sa.BigInteger())
+_FREE, _HELD = -2, -1
 Asked = tuple[Any, dict[str, Any]]
-"""A statement and its parameters, as ``execute`` takes them."""
+"""A statement and its parameters, ready for ``execute``."""
 
 
-@dataclass(frozen=True, slots=True)
-class Scope:
-    """Which rows a statement is about: one tenant's that are older than ``cutoff_at`` and not older than ``since_at``,
-    from behind the place ``after`` to the place ``upto``.
-    """
+def built_once(build: Callable[[Rows, Scope], Any]) -> Callable[..., Asked]:
+    """Cache a statement for each shape of scope, and return it together with its parameters.
 
-    tenant: Value
-    cutoff_at: int
-    after: Place | None = None
-    upto: Place | None = None
-    since_at: int | None = None
-
-    @classmethod
-    def of(cls, bounds: Mapping[str, Any], cutoff_at: int) -> Self:
-        """The rows of a partition, by the bounds with which it was listed."""
-        until_at = bounds.get("until_at")
-        before = cutoff_at if until_at is None else min(cutoff_at, until_at)
-        return cls(bounds["tenant"], before, bounds["after"], bounds["upto"], bounds.get("since_at"))
-
-    def beyond(self, place: Place | None) -> Scope:
-        """What is left of it after a place."""
-        return self if place is None else replace(self, after=place)
-
-
-def _built_once(build: Callable[[Rows, Scope], Any]) -> Callable[..., Asked]:
-    """Turns a method that builds a statement into one that returns the statement and its parameters.
-
-    SQLAlchemy takes longer to build one than a small partition takes the database. So it is built once for each form
-    that a scope has: with or without ``after``, ``upto`` and ``since_at``.
+    Building a statement takes SQLAlchemy longer than running it on a small partition takes the database.
     """
 
     @wraps(build)
     def ask(rows: Rows, scope: Scope, **more: Any) -> Asked:
-        form = (build.__name__, scope.after is None, scope.upto is None, scope.since_at is None)
-        if form not in rows.built:
-            rows.built[form] = build(rows, scope)
-        return rows.built[form], rows.parameters(scope, **more)
+        shape = (build, *(bound is None for bound in (scope.after, scope.upto, scope.since_at, scope.as_of)))
+        if shape not in rows.built:
+            rows.built[shape] = build(rows, scope)
+        return rows.built[shape], rows.parameters(scope, **more)
 
     return ask
 
 
 class Rows:
-    """Statements about the rows of a policy's table.
+    """Statements over one :class:`Scope` of a policy's table.
 
-    Each is about a :class:`Scope`. Further parameters are given by name: ``limit``, ``keys``, and an HMAC's ``inner``
-    and ``outer`` key.
+    Further parameters are passed by name: ``limit``, ``keys``, and the ``inner`` and ``outer`` keys of an HMAC.
     """
 
-    def __init__(self, policy: RetentionPolicy, schema: Schema) -> None:
-        self.policy = policy
-        """Its hold sources are those of this very table and database."""
-        self.schema = schema
-        self._table = schema.table(policy.table, columns_of(policy, policy.table))
-        column = self._table.c
-        self._key, self._tenant, self._age = column[policy.key], column[policy.tenant], column[policy.age]
-        own = (unheld(source, self._table, schema) for source in policy.row_sources)
-        self._unheld = and_(sa.true(), *own, *self._unheld_children(schema))
-        self.built: dict[tuple[str, bool, bool, bool], Any] = {}
-        """Its statements, by name and form."""
+    def __init__(self, graph: Graph) -> None:
+        self.graph = graph
+        self.policy = graph.policy
+        self.conditions = Conditions(graph)
+        self.built: dict[tuple[object, ...], Any] = {}
+        self._table = self.conditions.table
+        self._age = self._table.c[self.policy.age]
+        self._key = [self._table.c[name] for name in graph.key]
+        self._order = [self._age, *self._key]
+        self._mine = self.conditions.owned_by(self.conditions.tenant)
 
     @classmethod
     def of(cls, db: Connection, policy: RetentionPolicy) -> Self:
-        """By the live schema. Raises :class:`ConfigError` for what in it cannot be used."""
-        policy = with_sources_here(db, policy)
-        return cls(policy, read_schema(db, policy))
+        """Reflect the schema. Raises :class:`ConfigError` if the policy cannot run safely on it."""
+        return cls(read_schema(db, policy))
 
-    @property
-    def held_by_key(self) -> bool:
-        """Whether cases name rows by nothing but their keys. Then no change to a row can bring it under a hold."""
-        return all(source.named == self.policy.key for source in self.policy.row_sources)
+    # Selecting and locking
 
-    def _unheld_children(self, schema: Schema) -> Iterator[ColumnElement[bool]]:
-        """Conditions by which a row has no child that is held.
-
-        A child of another tenant counts as held: this tenant's batches do not wait for holds that are placed on it.
-        """
-        mine = folded(parameter(self._tenant, "1tenant"))
-        for child in self.policy.children:
-            for source in child.sources:
-                table = schema.table(child.table, {*columns_of(source, child.table), child.column})
-                held = or_(not_(unheld(source, table, schema)), folded(table.c[source.tenant]).is_distinct_from(mine))
-                yield not_(sa.exists().where(table.c[child.column] == self._key, held).correlate(self._table))
-
-    # Going through them.
-
-    @_built_once
+    @built_once
     def choose(self, scope: Scope) -> Any:
-        """The next rows that may go, locked: age and key of each."""
-        return self._next(scope).with_for_update()
+        """Lock the next removable rows, and select their positions."""
+        return _locked(self._next(scope))
 
-    @_built_once
+    @built_once
     def see(self, scope: Scope) -> Any:
-        """The same without locks."""
+        """Select the positions of the next removable rows without locking them."""
         return self._next(scope)
 
     def _next(self, scope: Scope) -> Any:
-        query = sa.select(read(self._age), read(self._key)).where(self._free(scope))
-        return query.order_by(self._age, self._key).limit(_LIMIT)
+        return sa.select(*_values(self._order)).where(self.free(scope)).order_by(*self._order).limit(_LIMIT)
 
-    @_built_once
+    @cached_property
+    def locks(self) -> list[Any]:
+        """Statements that lock the other rows on which removing ``keys`` depends: descendants and tenant paths."""
+        graph, found = self.graph, []
+        for node in (graph.root, *graph.locked_nodes):
+            table, which = self._table, self.among_keys
+            if node.path:
+                table, link = graph.table(node.table), node.path[-1]
+                # Under a foreign key, also lock the rows that an update could bring into ``where``.
+                which = and_(
+                    self.conditions.under(node, table, which), condition(None if link.enforced else link.where)
+                )
+                found.append(_locked(sa.select(1).select_from(table).where(which)))
+            for path in graph.tenant_paths(node):
+                child, reached = table, which
+                for link in path.links:
+                    parent = graph.table(link.parent)
+                    reached = among([(parent.c[referred], child.c[own]) for own, referred in link.pairs], reached)
+                    found.append(_locked(sa.select(1).select_from(parent).where(reached), shared=True))
+                    child = parent
+        return [sa.select(sa.func.count()).select_from(query.subquery()) for query in found]
+
+    @built_once
     def still(self, scope: Scope) -> Any:
-        """Which of the ``keys`` may go, now that their rows are locked.
+        """Select the ``keys`` that are still removable.
 
-        It takes a statement of its own. Where ``choose`` had to wait for somebody who changed a row, PostgreSQL looks
-        at the row's new columns, but not for other holds. The change may have brought it under one, if cases name rows
-        by something else than their keys.
+        This must be a separate statement after all locks, so that its snapshot includes the changes they waited for.
         """
-        return sa.select(read(self._key)).where(self._among_keys(self._key), self._free(scope))
+        return sa.select(*_values(self._key)).where(self.among_keys, self.free(scope))
 
-    @_built_once
+    @built_once
+    def there(self, scope: Scope) -> Any:
+        """Select the ``keys`` that still have an expired row."""
+        return sa.select(*_values(self._key)).where(self.due(scope), self.among_keys)
+
+    # Removing
+
+    @cached_property
+    def child_deletions(self) -> list[Any]:
+        """Statements that delete the descendants of ``keys``, in order."""
+        found = []
+        for node in self.graph.deletion_order:
+            table = self.graph.table(node.table)
+            which = self.conditions.under(node, table, self._confirmed), condition(node.path[-1].where)
+            found.append(sa.delete(table).where(*which, *self.conditions.unflagged(node, table)))
+        return found
+
+    @cached_property
+    def _confirmed(self) -> Test:
+        """The locked ``keys``. Without a foreign key a protected child can appear at any time, so check again."""
+        if self.graph.is_postgres and any(not link.enforced for node in self.graph.locked_nodes for link in node.path):
+            return and_(self.among_keys, self.conditions.free)
+        return self.among_keys
+
+    @built_once
     def remove(self, scope: Scope) -> Any:
-        """Delete or anonymise those of the ``keys`` that are still old enough, and return them. Looks for no holds."""
-        return self._removal(scope, self._among_keys(self._key))
+        """Apply the policy's action to the locked ``keys``, and return the keys affected."""
+        # Deleting children can change the outcome of ``where``, or fire a trigger that updates the parent's age.
+        which = self._confirmed if self.graph.root.children else and_(self.among_keys, self.due(scope))
+        action = sa.delete(self._table) if self.policy.deletes else sa.update(self._table).values(self._new_values)
+        return action.where(which).returning(*_values(self._key))
 
-    @_built_once
+    @built_once
     def remove_next(self, scope: Scope) -> Any:
-        """On PostgreSQL: choose rows and remove them in one statement, so that no keys have to travel.
+        """Select and delete a batch in one PostgreSQL statement.
 
-        It returns how many were chosen, the place of the last, how many went, the HMAC of their keys and, if fewer than
-        ``limit`` were chosen, how many had been old enough, held ones too. A row that somebody changed after it was
-        chosen is looked at again, since the removal repeats the conditions on the row's own columns.
+        Returns the number of rows selected, the last position, the number deleted, the HMAC of their keys and, for a
+        short batch, the number of expired rows including held ones. The DELETE repeats the conditions on the row's own
+        columns, so PostgreSQL re-evaluates them after a concurrent update.
         """
-        next_ = sa.select(self._age.label("age"), self._key.label("key")).where(self._free(scope))
-        chosen = next_.order_by(self._age, self._key).limit(_LIMIT).cte("chosen")
-        keys = sa.func.array(sa.select(chosen.c.key).scalar_subquery(), type_=sa.ARRAY(self._key.type))
-        gone = self._removal(scope, self._key == sa.any_(keys)).cte("gone")
+        (key,) = self._key
+        next_ = sa.select(self._age.label("age"), key.label("key")).where(self.free(scope))
+        chosen = next_.order_by(*self._order).limit(_LIMIT).cte("chosen")
+        keys = sa.func.array(sa.select(chosen.c.key).scalar_subquery(), type_=sa.ARRAY(key.type))
+        recheck = self.due(scope), *self.conditions.unflagged(self.graph.root, self._table)
+        gone = sa.delete(self._table).where(key == sa.any_(keys), *recheck).returning(read(key)).cte("gone")
         last = sa.select(array([read(chosen.c.age), read(chosen.c.key)]))
         last = last.order_by(chosen.c.age.desc(), chosen.c.key.desc()).limit(1)
         text = gone.c[0].collate("C")
@@ -168,7 +172,7 @@ class Rows:
         inner = sa.func.sha256(sa.bindparam("1inner", type_=_BYTES).concat(listed), type_=_BYTES)
         digest = sa.func.encode(sa.func.sha256(sa.bindparam("1outer", type_=_BYTES).concat(inner)), "hex")
         count = sa.select(sa.func.count()).select_from(chosen).scalar_subquery()
-        due = sa.select(sa.func.count()).select_from(self._table).where(self._due(scope)).scalar_subquery()
+        due = sa.select(sa.func.count()).select_from(self._table).where(self.due(scope)).scalar_subquery()
         return sa.select(
             count,
             last.scalar_subquery(),
@@ -177,185 +181,208 @@ class Rows:
             sa.case((count < _LIMIT, due)),
         )
 
-    def _removal(self, scope: Scope, which: ColumnElement[bool]) -> Any:
-        """Deletes or anonymises those that are still old enough, and returns their keys."""
-        if not self.policy.anonymise:
-            return sa.delete(self._table).where(which, self._due(scope)).returning(read(self._key))
-        new = {self._table.c[name]: self._new(name, value) for name, value in self.policy.anonymise}
-        return sa.update(self._table).where(which, self._due(scope)).values(new).returning(read(self._key))
+    @cached_property
+    def _new_values(self) -> dict[ColumnElement[Any], ColumnElement[Any]]:
+        name = self.policy.soft_delete
+        if name is None:
+            return {self._table.c[name]: _constant(self._table.c[name], new) for name, new in self.policy.anonymise}
+        column, kind = self._table.c[name], self.graph.types[self.policy.table][name]
+        if times.is_flag(name, kind):
+            return {column: _constant(column, 1)}
+        return {column: times.now(column, self.policy.unit if isinstance(kind, NUMBERS) else None)}
 
-    def lock_children(self, child: Child, keys: Sequence[Value]) -> Asked:
-        """Let nobody change what refers to the rows."""
-        column = table_of(child.table, {child.column: NullType()}).c[child.column]
-        return sa.select(column).where(self._among_keys(column)).with_for_update(), {"1keys": self._listed(keys)}
+    # Counting
 
-    def remove_children(self, child: Child, keys: Sequence[Value]) -> Asked:
-        """Delete what refers to the rows."""
-        table = table_of(child.table, {child.column: NullType()})
-        return sa.delete(table).where(self._among_keys(table.c[child.column])), {"1keys": self._listed(keys)}
-
-    @_built_once
+    @built_once
     def left(self, scope: Scope) -> Any:
-        """How many rows are old enough, and how many of them nothing holds."""
-        free = sa.func.count().filter(self._unheld)
-        return sa.select(sa.func.count(), free).select_from(self._table).where(self._due(scope))
+        """Count the expired rows, and the removable ones among them."""
+        free = sa.func.count().filter(self.conditions.free)
+        return sa.select(sa.func.count(), free).select_from(self._table).where(self.due(scope))
 
-    @_built_once
-    def there(self, scope: Scope) -> Any:
-        """Which of the ``keys`` still have a row that is old enough."""
-        return sa.select(read(self._key)).where(self._due(scope), self._among_keys(self._key))
+    def count(self, db: Connection, scope: Scope) -> Counts:
+        """Count the expired rows by outcome."""
+        found = {row[0]: row[1] for row in db.execute(*self._outcomes(scope))}
+        free, held, blocked = found.pop(_FREE, 0), found.pop(_HELD, 0), Counter[str]()
+        for number, count in sorted(found.items()):
+            blocked[self.conditions.blocked[number][0]] += count
+        return Counts(free, held, dict(blocked))
 
-    @_built_once
+    @built_once
+    def _outcomes(self, scope: Scope) -> Any:
+        blocked = ((test, number) for number, (_, test) in enumerate(self.conditions.blocked))
+        outcome = sa.case((or_(sa.false(), *self.conditions.held), _HELD), *blocked, else_=_FREE)
+        counts = sa.select(outcome, sa.func.count()).select_from(self._table).where(self.due(scope))
+        return counts.group_by(sa.literal_column("1"))
+
+    # Tenants and partitions
+
+    @built_once
     def lives(self, scope: Scope) -> Any:
-        """Whether the application still has the tenant, where the policy says how to tell."""
+        """Select whether the tenant exists in the policy's tenants table."""
         tenants = self.policy.tenants
         assert tenants is not None
-        named = table_of(tenants.table, {tenants.column: NullType()}).c[tenants.column]
-        return sa.select(sa.exists().where(named == parameter(self._tenant, "1tenant")))
+        table = self.graph.table(tenants.table)
+        return sa.select(any_row(table, equal(table.c[tenants.column], self.conditions.tenant)))
 
-    # Dividing them.
+    @built_once
+    def tenant_cutoff(self, scope: Scope) -> Any:
+        """Select the cutoff under the tenant's current period, which defaults to the scope's cutoff."""
+        return sa.select(self._cutoff(self.conditions.tenant))
+
+    def period_bounds(self, db: Connection, tenant: Value, cutoff_at: int) -> dict[str, int]:
+        """Return the bounds that record a tenant's period at admission, so that shortening it cannot widen a sweep."""
+        bounds = {"as_of": cutoff_at + self.policy.keep_us}
+        if self.policy.periods is not None:
+            bounds["cutoff_at"] = db.execute(*self.tenant_cutoff(Scope(tenant, cutoff_at))).scalar_one()
+        return bounds
 
     def tenants(self, after: Value | None, cutoff_at: int, limit: int) -> Asked:
-        """The next tenants, and of each whether it has rows that are old enough, and more than fit into a partition.
-
-        For a tenant that has none, one row is read, by the index.
-        """
+        """Select the next tenants, whether each has expired rows, and whether these exceed one partition."""
         if after is None:
             return self._first_tenants(Scope("", cutoff_at), limit=limit)
         return self._later_tenants(Scope(after, cutoff_at), limit=limit)
 
-    @_built_once
+    @built_once
     def _first_tenants(self, scope: Scope) -> Any:
-        return self._walk(self._tenant.is_not(None))  # which SQLite has first
+        return self._walk(resume=False)
 
-    @_built_once
+    @built_once
     def _later_tenants(self, scope: Scope) -> Any:
-        return self._walk(self._tenant > parameter(self._tenant, "1tenant"))
+        return self._walk(resume=True)
 
-    def _walk(self, *beyond: ColumnElement[bool]) -> Any:
-        first = sa.select(self._tenant).where(*beyond).order_by(self._tenant).limit(1).scalar_subquery()
-        walk = sa.select(first.label("tenant")).cte("walk", recursive=True)
-        following = sa.select(self._tenant).where(self._tenant > walk.c.tenant).order_by(self._tenant).limit(1)
-        walk = walk.union_all(sa.select(following.correlate(walk).scalar_subquery()).where(walk.c.tenant.is_not(None)))
-        old = sa.select(self._key).where(self._tenant == walk.c.tenant, self._older()).limit(1)
-        many = old.offset(self.policy.partition)
-        found = (read(walk.c.tenant), old.correlate(walk).exists(), many.correlate(walk).exists())
-        return sa.select(*found).where(walk.c.tenant.is_not(None)).limit(_LIMIT)
+    def _walk(self, *, resume: bool) -> Any:
+        """Enumerate tenants with a loose index scan, which reads one index entry per tenant."""
+        if self.graph.tenant is None:
+            return sa.select(sa.literal(ALL_ROWS), *self._volume(sa.null())).limit(0 if resume else 1)
+        column = self.conditions.tenant_column()
+        lowest = sa.select(column).order_by(column).limit(1)
+        first = lowest.where(column > self.conditions.tenant if resume else column.is_not(None))
+        walk = sa.select(first.scalar_subquery().label("tenant")).cte("walk", recursive=True)
+        following = lowest.where(column > walk.c.tenant).correlate(walk).scalar_subquery()
+        walk = walk.union_all(sa.select(following).where(walk.c.tenant.is_not(None)))
+        found = sa.select(read(walk.c.tenant), *self._volume(walk.c.tenant))
+        return found.where(walk.c.tenant.is_not(None)).limit(_LIMIT)
 
-    @_built_once
+    def _volume(self, tenant: ColumnElement[Any]) -> tuple[Test, Test]:
+        """Test whether a tenant has any expired rows, and whether it has more than one partition of them."""
+        expired = sa.select(self._age).where(self.conditions.owned_by(tenant), self._expired(self._cutoff(tenant)))
+        first = expired.limit(1).correlate_except(self._table)
+        return first.exists(), first.offset(self.policy.partition).exists()
+
+    @built_once
     def named(self, scope: Scope) -> Any:
-        """Tenants that are given as ``keys``. Of each: its name as its rows spell it, and whether more of its rows are
-        old enough than fit into a partition.
-        """
-        if not is_typed(self._tenant):
-            named: Any = sa.func.json_each(sa.bindparam("1keys")).table_valued("value").c.value
-            spelled: Any = sa.null()
-            mine = self._tenant == named
-        else:
-            named = sa.func.unnest(sa.bindparam("1keys", type_=sa.ARRAY(TEXT)), type_=TEXT).column_valued("named")
-            spelled = sa.cast(named, uncut(self._tenant.type))
-            mine = self._tenant == spelled
-        many = sa.select(self._key).where(mine, self._older()).limit(1).offset(self.policy.partition)
-        rows = sa.select(self._tenant).where(mine).limit(1).correlate_except(self._table).scalar_subquery()
-        own = sa.func.coalesce(rows, spelled, type_=uncut(self._tenant.type))
-        return sa.select(named, read(own), many.correlate_except(self._table).exists())
+        """Select each tenant in ``keys``, its spelling in the table, and whether it exceeds one partition."""
+        named = self._listed()
+        if self.graph.tenant is None:
+            return sa.select(named, sa.literal(ALL_ROWS), self._volume(sa.null())[1])
+        column = self.conditions.tenant_column()
+        tenant = sa.cast(named, uncut(column.type)) if is_typed(column) else named
+        stored = sa.select(column).where(column == tenant).limit(1).correlate_except(column.table).scalar_subquery()
+        spelled = read(sa.func.coalesce(stored, tenant)) if is_typed(column) else stored
+        return sa.select(named, spelled, self._volume(tenant)[1])
 
-    @_built_once
+    @built_once
     def border(self, scope: Scope) -> Any:
-        """The places of the last row that fits into a partition, and of the next row. If there is no next, all fits."""
-        places = sa.select(read(self._age), read(self._key)).where(self._due(scope))
-        return places.order_by(self._age, self._key).limit(2).offset(self.policy.partition - 1)
+        """Select the positions of the last row that fits in a partition and of the row after it."""
+        places = sa.select(*_values(self._order)).where(self.due(scope))
+        return places.order_by(*self._order).limit(2).offset(self.policy.partition - 1)
 
     def pieces(self, db: Connection, rest: Scope) -> Iterator[Scope]:
-        """A scope in parts of a bounded size, each found by counting its rows. The last one takes what is left."""
+        """Split a scope into partitions of bounded size. The last one has no upper bound."""
         while len(places := db.execute(*self.border(rest)).all()) == 2:
             border = list(places[0])
             yield replace(rest, upto=border)
             rest = rest.beyond(border)
         yield rest
 
-    # What the conditions are.
+    # Conditions
 
-    def _free(self, scope: Scope) -> ColumnElement[bool]:
-        return and_(self._due(scope), self._unheld)
+    def free(self, scope: Scope) -> Test:
+        """Test whether a row is due, and neither held nor blocked."""
+        return and_(self.due(scope), self.conditions.free)
 
-    def _due(self, scope: Scope) -> ColumnElement[bool]:
-        place = sa.tuple_(self._age, self._key)
-        after = [] if scope.after is None else [place > self._place("after")]
-        upto = [] if scope.upto is None else [place <= self._place("upto")]
-        changes = [self._table.c[name].is_distinct_from(self._new(name, v)) for name, v in self.policy.anonymise]
-        mine = self._tenant == parameter(self._tenant, "1tenant")
-        since = [] if scope.since_at is None else [self._since()]
-        return and_(mine, self._older(), *since, *after, *upto, *([or_(*changes)] if changes else []))
+    def due(self, scope: Scope) -> Test:
+        """Test whether a row is in the scope, has expired, and has not been anonymised or soft-deleted yet."""
+        cutoff = self._cutoff(self.conditions.tenant) if scope.as_of is None else _CUTOFF
+        tests = [self._mine, self._expired(cutoff, bounded=scope.after is not None or scope.since_at is not None)]
+        if scope.since_at is not None:
+            tests.append(times.since(self._age, self.policy.unit, _SINCE))
+        if scope.after is not None:
+            tests.append(sa.tuple_(*self._order) > self._place("after"))
+        if scope.upto is not None:
+            tests.append(sa.tuple_(*self._order) <= self._place("upto"))
+        if self.policy.anonymise:
+            tests.append(or_(*(column.is_distinct_from(new) for column, new in self._new_values.items())))
+        if self.policy.soft_delete is not None:
+            tests.append(times.is_unset(self._table.c[self.policy.soft_delete]))
+        return and_(*tests)
 
-    def _older(self) -> ColumnElement[bool]:
-        """Whether a row is older than the cutoff. One whose age cannot be read is not."""
-        if self.policy.unit is not None:
-            return self._age < sa.bindparam("1cutoff", type_=sa.BigInteger())
-        if is_typed(self._age):
-            return self._age < parameter(self._age, "1cutoff")
-        # SQLite compares text letter by letter. The first condition is for the index; the last one reads the time, in
-        # whatever way and zone it is written.
-        return and_(
-            self._age < sa.bindparam("1soon"),
-            sa.func.typeof(self._age) == "text",
-            moment(self._age) < sa.func.julianday(sa.bindparam("1cutoff")),
-        )
+    def _expired(self, cutoff: ColumnElement[int], *, bounded: bool = False) -> Test:
+        has_time = times.since(self._age, self.policy.unit, times.EARLIEST)
+        if bounded:  # hide this bound from the index, so that the scan starts at the scope's own lower bound
+            has_time = has_time.is_(sa.true())
+        return and_(has_time, times.before(self._age, self.policy.unit, cutoff), condition(self.policy.where))
 
-    def _since(self) -> ColumnElement[bool]:
-        """Whether a row is from ``since_at`` or later."""
-        if self.policy.unit is not None:
-            return self._age >= sa.bindparam("1since", type_=sa.BigInteger())
-        if is_typed(self._age):
-            return self._age >= parameter(self._age, "1since")
-        since = moment(self._age) >= sa.func.julianday(sa.bindparam("1since"))
-        return and_(self._age >= sa.bindparam("1early"), since)
+    def _cutoff(self, tenant: ColumnElement[Any]) -> ColumnElement[int]:
+        return self.conditions.cutoff(self.policy.periods, tenant, _CUTOFF)
 
-    def _among_keys(self, column: ColumnElement[Any]) -> ColumnElement[bool]:
-        """Whether a column has one of the keys."""
-        if not is_typed(self._key):
-            listed = sa.func.json_each(sa.bindparam("1keys")).table_valued("value")
-            return column.in_(sa.select(listed.c.value))
-        return column == sa.any_(sa.cast(sa.bindparam("1keys", type_=sa.ARRAY(TEXT)), sa.ARRAY(self._key.type)))
+    @cached_property
+    def among_keys(self) -> Test:
+        """The test that a row has one of the ``keys``."""
+        key, listed = self._key, self._listed()
+        if not self.graph.is_postgres:
+            parts = [sa.func.json_extract(listed, f"$[{n}]") for n in range(len(key))] if key[1:] else [listed]
+            return sa.tuple_(*key).in_(sa.select(*parts))
+        if len(key) == 1:
+            return key[0] == sa.any_(sa.cast(sa.bindparam("1keys", type_=sa.ARRAY(TEXT)), sa.ARRAY(uncut(key[0].type))))
+        values = sa.cast(listed, sa.JSON())
+        typed = (sa.cast(values[n].as_string(), uncut(column.type)) for n, column in enumerate(key))
+        return sa.tuple_(*key).in_(sa.select(*typed))
+
+    def _listed(self) -> Any:
+        """Return a column with one row for each of the ``keys``. A composite key is a JSON array."""
+        if self.graph.is_postgres:
+            return sa.func.unnest(sa.bindparam("1keys", type_=sa.ARRAY(TEXT)), type_=TEXT).column_valued()
+        return sa.func.json_each(sa.bindparam("1keys")).table_valued("value").c.value
 
     def _place(self, border: str) -> Any:
-        return sa.tuple_(parameter(self._age, f"1{border}_age"), parameter(self._key, f"1{border}_key"))
+        return sa.tuple_(*(parameter(column, f"1{border}{n}") for n, column in enumerate(self._order)))
 
-    def _new(self, name: str, value: Value | None) -> ColumnElement[Any]:
-        column = self._table.c[name]
-        if value is None:
-            return sa.null()
-        if not is_typed(column):
-            return sa.literal(value)
-        return sa.cast(sa.literal(str(value), TEXT), column.type)
-
-    # What the parameters are.
-
-    def parameters(self, scope: Scope, keys: Sequence[Value] | None = None, **more: Value | bytes) -> dict[str, Any]:
-        """The values that a statement about the scope is run with."""
-        found: dict[str, Any] = {"1tenant": _as_parameter(self._tenant, scope.tenant)}
-        since_at = scope.since_at or 0
-        if self.policy.unit is not None:
-            unit = UNITS[self.policy.unit]
-            found |= {"1cutoff": scope.cutoff_at // unit, "1since": since_at // unit}
-        else:
-            found |= {"1cutoff": _iso(scope.cutoff_at), "1soon": _iso(scope.cutoff_at + 2 * DAY)[:10]}
-            found |= {"1since": _iso(since_at), "1early": _iso(since_at - 2 * DAY)[:10]}
+    def parameters(self, scope: Scope, keys: Sequence[Key] | None = None, **more: Value | bytes) -> dict[str, Any]:
+        """Return the parameters of a statement over the scope."""
+        found: dict[str, Any] = {"tenant": scope.tenant}
         for border, place in (("after", scope.after), ("upto", scope.upto)):
-            if place is not None:
-                found[f"1{border}_age"], found[f"1{border}_key"] = map(_as_parameter, (self._age, self._key), place)
+            found |= {f"{border}{n}": value for n, value in enumerate(place or ())}
+        if self.graph.is_postgres:
+            found = {name: str(value) for name, value in found.items()}
         if keys is not None:
-            found["1keys"] = self._listed(keys)
-        return found | {f"1{name}": value for name, value in more.items()}
-
-    def _listed(self, keys: Sequence[Value]) -> Any:
-        return json.dumps(list(keys)) if not is_typed(self._key) else list(keys)
-
-
-def _as_parameter(column: ColumnElement[Any], value: Value) -> Value:
-    return value if not is_typed(column) else str(value)
+            found["keys"] = list(map(key_text, keys)) if self.graph.is_postgres else json.dumps(list(keys))
+        as_of = scope.cutoff_at + self.policy.keep_us if scope.as_of is None else scope.as_of
+        found |= {"cutoff": scope.cutoff_at, "since": scope.since_at, "as_of": as_of, **more}
+        return {f"1{name}": value for name, value in found.items()}
 
 
-def _iso(us: int) -> str:
-    """An instant as both databases read it."""
-    return (datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=us)).strftime("%Y-%m-%d %H:%M:%S.%fZ")
+def key_of(columns: Sequence[Value]) -> Key:
+    """Return a row's key: a single value, or a tuple if it is composite."""
+    return columns[0] if len(columns) == 1 else tuple(columns)
+
+
+def key_text(key: Key) -> str:
+    """Format a key as text. A composite key becomes a compact JSON array of strings."""
+    if isinstance(key, tuple):
+        return json.dumps(list(map(str, key)), separators=(",", ":"), ensure_ascii=False)
+    return str(key)
+
+
+def _locked(query: Any, *, shared: bool = False) -> Any:
+    return query.with_for_update(read=shared)
+
+
+def _values(columns: Sequence[ColumnElement[Any]]) -> list[ColumnElement[Any]]:
+    return [read(column).label(f"{number}value") for number, column in enumerate(columns)]
+
+
+def _constant(column: ColumnElement[Any], value: Value | None) -> ColumnElement[Any]:
+    if value is None:
+        return sa.null()
+    return sa.cast(sa.literal(str(value), TEXT), column.type) if is_typed(column) else sa.literal(value)

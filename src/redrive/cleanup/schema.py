@@ -1,166 +1,229 @@
-"""What the live schema says of the tables and columns that a policy names.
-
-What a sweep would misread is refused, and what statements need to know is read.
-"""
+"""Resolve a policy against the live schema into a :class:`~redrive.cleanup.graph.Graph`."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, replace
-from typing import Any, Final
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
 
-import sqlalchemy as sa
 from sqlalchemy import Connection
-from sqlalchemy.dialects.postgresql import CITEXT
-from sqlalchemy.types import NullType, TypeEngine
 
-from redrive.cleanup.columns import NUMBERS, Types, has_columns, quoted, table_of, types_of
-from redrive.cleanup.policy import Holds, HoldSource, RetentionPolicy
-from redrive.cleanup.references import ForeignKeys, check_children, keeping_cases, known_as
-from redrive.cleanup.tables import check_holds, statement
+from redrive.cleanup import validation
+from redrive.cleanup.columns import has_columns
+from redrive.cleanup.graph import Graph, Link, Node, Protection, Reference, Retention, TenantPath
+from redrive.cleanup.links import declared_path, tenant_path
+from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold, Via, as_tuple
+from redrive.cleanup.references import Catalog, ForeignKey
 from redrive.errors import ConfigError
 
-_KEYS: Final = (*NUMBERS, sa.Text, sa.VARCHAR, sa.Uuid)
-_TIMES: Final = (sa.DateTime, sa.Date)
-_RELEASES: Final = (*_TIMES, sa.Boolean)
-_ANY: Final = (TypeEngine,)
-_Wanted = tuple[str, str, tuple[type[Any], ...]]
-"""A table, a column, and the types that it may have."""
-_HINTS: Final = {
-    _KEYS: "numbers, text or UUIDs",
-    _RELEASES: "a case is over by a time, or by true",
-    (*_RELEASES, *NUMBERS): "a case is over by a time, by true, or by a number that counts as ages do",
-}
+MAX_NODES: Final = 500
+"""Maximum number of paths from the swept table to tables whose rows are deleted with it."""
 
 
-@dataclass(frozen=True, slots=True)
-class Schema:
-    """What statements need to know of the live schema."""
-
-    types: Mapping[str, Types]
-    """The types of PostgreSQL's columns, by table. SQLite's columns have none here."""
-    by_text: frozenset[Holds]
-    """Holds on SQLite whose cases name rows by text."""
-    closed_too: frozenset[Holds]
-    """Holds whose cases keep the row that they name even once they are closed."""
-
-    def table(self, name: str, columns: Iterable[str]) -> sa.TableClause:
-        """A table with some of its columns."""
-        own = self.types.get(name, {})
-        return table_of(name, {column: own.get(column, NullType()) for column in columns})
+def read_schema(db: Connection, policy: RetentionPolicy) -> Graph:
+    """Build a policy's graph. Raises :class:`ConfigError` if the policy cannot run safely on this schema."""
+    return _Builder(Catalog(db), policy).build()
 
 
-def with_sources_here(db: Connection, policy: RetentionPolicy) -> RetentionPolicy:
-    """The policy without those sources that are about another table than its own, or its child's.
+def guarded_tables(db: Connection, policy: RetentionPolicy) -> list[Holds]:
+    """Return the tables that need guard triggers.
 
-    Until then it has the sources of all tables of that name: see :func:`redrive.cleanup.policy.with_shared_sources`.
+    If the policy does not fit the schema, return the hold tables that it declares. ``retention check`` reports the
+    fault, which must not prevent the installation for other policies.
     """
+    try:
+        return read_schema(db, policy).guards
+    except ConfigError:
+        return [one.holds for one in _declarations(policy) if isinstance(one.holds, Holds)]
 
-    def here(table: str, sources: Iterable[HoldSource]) -> tuple[HoldSource, ...]:
-        return tuple(
-            replace(source, table=table, elsewhere=False)
-            for source in sources
-            if _is_here(db, source) and known_as(db, source.table) == known_as(db, table)
+
+class _Declaration(NamedTuple):
+    """A hold source that a policy declares on its table, or on the last child of ``lineage``."""
+
+    policy: RetentionPolicy
+    lineage: tuple[Child, ...]
+    table: str
+    holds: Holds | RowHold
+
+
+def _declarations(policy: RetentionPolicy, lineage: tuple[Child, ...] = ()) -> Iterator[_Declaration]:
+    owner = lineage[-1] if lineage else policy
+    for holds in lineage[-1].holds if lineage else policy.all_holds:
+        yield _Declaration(policy, lineage, owner.table, holds)
+    for child in owner.children:
+        yield from _declarations(policy, (*lineage, child))
+
+
+class _Builder:
+    def __init__(self, catalog: Catalog, policy: RetentionPolicy) -> None:
+        validation.check_action(catalog, policy)
+        validation.check_expiry(catalog, policy.table, policy)
+        self._catalog = catalog
+        self._policy = policy
+        self._tenant = tenant_path(catalog, policy)
+        self._peers = [peer for peer in policy.peers if self._policy_is_here(peer)]
+        self._holds = [one for each in (policy, *self._peers) for one in _declarations(each) if self._hold_is_here(one)]
+        self._nullified: list[Link] = []
+        self._size = 0
+
+    def build(self) -> Graph:
+        catalog, policy = self._catalog, self._policy
+        root = self._node(catalog.known_as(policy.table), (), ())
+        key = policy.key_columns
+        if catalog.is_partitioned(root.table) and not catalog.is_unique(root.table, key):
+            wider = next((one for one in catalog.unique_keys(root.table) if set(key) < set(one)), ())
+            key = tuple(dict.fromkeys((*key, *wider)))
+        order = self._deletion_order(root)
+        for position, node in enumerate(order):
+            for one in node.references:
+                earlier = order[: position if one.immediate and node.path else position + 1]
+                one.unless = [other for other in earlier if one.link.table in catalog.parts(other.table)]
+        unique = catalog.is_unique(root.table, key)
+        return Graph(
+            policy, root, key, unique, self._tenant, order[:-1], self._nullified, catalog.types, catalog.is_postgres
         )
 
-    children = (replace(child, sources=here(child.table, child.sources)) for child in policy.children)
-    return replace(policy, others=here(policy.table, policy.others), children=tuple(children))
+    # A different ``database`` setting may still mean this database. Assume so if the tables and columns exist here.
+
+    def _policy_is_here(self, peer: RetentionPolicy) -> bool:
+        tenant = peer.tenant.via[:1] if isinstance(peer.tenant, Via) else as_tuple(peer.tenant)
+        columns = {*peer.key_columns, *tenant, peer.age}
+        return peer.database == self._policy.database or has_columns(self._catalog.db, peer.table, columns)
+
+    def _hold_is_here(self, declared: _Declaration) -> bool:
+        holds = declared.holds
+        if isinstance(holds, RowHold):
+            wanted = [(declared.table, as_tuple(holds.column))]
+        else:
+            columns = (*as_tuple(holds.object), *filter(None, (holds.tenant, holds.released, holds.active)))
+            wanted = [(declared.table, as_tuple(holds.names)), (holds.table, columns)]
+        same = declared.policy.database == self._policy.database
+        return same or all(has_columns(self._catalog.db, table, set(names)) for table, names in wanted)
+
+    # The tree
+
+    def _node(self, table: str, path: tuple[Link, ...], lineage: tuple[Child, ...] | None) -> Node:
+        """Build a node and its descendants. ``lineage`` is None for a table reached by a cascade."""
+        self._size += 1
+        if self._size > MAX_NODES:
+            what = f"deleting from {self._policy.table} reaches other tables by more than {MAX_NODES} paths"
+            raise ConfigError(what, param="children", hint="sweep the dependent tables instead, or use soft_delete")
+        self._catalog.columns(table)
+        node = Node(table, path, declared=lineage is not None)
+        applicable = (one for one in self._holds if self._shares_rows(one.policy, one.table, node))
+        node.protections = list(dict.fromkeys(self._protection(node, one) for one in applicable))
+        if path:
+            node.retentions = [
+                self._retention(node, one) for one in self._peers if self._shares_rows(one, one.table, node)
+            ]
+        if lineage is not None:
+            for child in (lineage[-1] if lineage else self._policy).children:
+                self._add_child(node, (*lineage, child))
+        if path or self._policy.deletes:
+            for key in self._catalog.to(table):
+                self._add_foreign_key(node, key)
+        return node
+
+    def _add_child(self, node: Node, lineage: tuple[Child, ...]) -> None:
+        table = lineage[-1].table
+        if reason := self._cannot_descend(node, table):
+            hint = "remove it from children; a row stays while a foreign key from that table refers to it"
+            raise ConfigError(f"{table} cannot be a child: {reason}", param="children", hint=hint)
+        path = declared_path(self._catalog, self._policy, lineage)
+        node.children.append(self._node(path[-1].table, path, lineage))
+        referred = path[-1].referred
+        if not self._catalog.is_unique(node.table, referred):  # rows that share their children block each other
+            node.references.append(Reference(Link(node.table, referred, node.table, referred)))
+
+    def _add_foreign_key(self, node: Node, key: ForeignKey) -> None:
+        catalog = self._catalog
+        catalog.columns(key.table)
+        link = Link(key.table, key.columns, node.table, key.referred)
+        followed = [
+            child.path[-1]
+            for child in node.children
+            if catalog.overlap(child.table, key.table) and set(child.path[-1].pairs) <= key.pairs
+        ]
+        if any(one.where is None and key.table in catalog.parts(one.table) for one in followed):
+            return
+        cascades = key.action == "CASCADE"
+        if key.action == "SET DEFAULT" or (key.action == "SET NULL" and set(key.columns) - catalog.required(key.table)):
+            self._nullified.append(link)
+        elif cascades and not followed and key.to == node.table and not self._cannot_descend(node, key.table):
+            node.children.append(self._node(key.table, (*node.path, link), None))
+        elif cascades or self._policy.function is None:  # a function may remove the referring rows itself
+            is_hold = any(self._is_hold_key(one, key) for one in node.protections)
+            node.references.append(Reference(link, is_hold, immediate=key.action == "RESTRICT"))
+
+    def _cannot_descend(self, node: Node, table: str) -> str | None:
+        """Return the reason why rows of a table must not be deleted together with a node's rows, if there is one."""
+        overlap = self._catalog.overlap
+        if any(overlap(table, ancestor) for ancestor in (node.table, *(link.parent for link in node.path))):
+            return "it would be its own descendant"
+        if any(isinstance(one.holds, Holds) and overlap(table, one.holds.table) for one in self._holds):
+            return "it stores legal holds"
+        return None
+
+    def _is_hold_key(self, protection: Protection, key: ForeignKey) -> bool:
+        holds = protection.holds
+        if not isinstance(holds, Holds) or not holds.object or not self._catalog.overlap(holds.table, key.table):
+            return False
+        return set(zip(as_tuple(holds.object), protection.names, strict=True)) <= key.pairs
+
+    def _deletion_order(self, root: Node) -> list[Node]:
+        """Order nodes so that children precede their parents and, cycles aside, tables precede those they refer to."""
+        pending, order = list(root.walk()), list[Node]()
+        links = [node.path[-1] for node in pending[1:]] + [one.link for node in pending for one in node.references]
+        links += self._nullified
+        while pending:
+            tables = {part for node in pending for part in self._catalog.parts(node.table)}
+            referred = {link.parent for link in links if link.table in tables and link.table != link.parent}
+            leaves = [node for node in pending if all(child in order for child in node.children)]
+            order.append(next((node for node in leaves if node.table not in referred), leaves[0]))
+            pending.remove(order[-1])
+        return order
+
+    # The rules that protect a node
+
+    def _shares_rows(self, policy: RetentionPolicy, table: str, node: Node) -> bool:
+        if self._catalog.overlap(table, node.table):
+            return True
+        if self._catalog.is_view_of(table, node.table):
+            what = f"policy {policy.name} protects rows through the view {table}, which reads {node.table}"
+            raise ConfigError(what, param="table", hint=f"in {policy.name}, name the table and select rows with where")
+        return False
+
+    def _protection(self, node: Node, declared: _Declaration) -> Protection:
+        catalog, (policy, lineage, _, holds) = self._catalog, declared
+        if isinstance(holds, RowHold):
+            validation.check_row_hold(catalog, node.table, holds)
+            return Protection(holds, (), policy.unit, None)
+        key = catalog.primary_key(declared.table) if lineage else policy.key_columns
+        names = as_tuple(holds.names) or _named_by(holds, key, policy)
+        validation.check_hold_table(catalog, node.table, holds, names, policy.unit)
+        tenant = self._other_tenant(node, policy, declared_path(catalog, policy, lineage))
+        if tenant and not tenant.links and self._tenant:
+            if node.path:
+                return Protection(holds, names, policy.unit, None, same_tenant=tenant.column)
+            if holds.tenant is not None:
+                both = f"{self._policy.tenant} and {policy.tenant}"
+                what = f"policies of {node.table} match holds by {both}: only one can be its tenant"
+                raise ConfigError(what, param="tenant", hint="use the same tenant in all of them")
+        return Protection(holds, names, policy.unit, tenant if holds.tenant else None)
+
+    def _retention(self, node: Node, policy: RetentionPolicy) -> Retention:
+        validation.check_expiry(self._catalog, node.table, policy)
+        return Retention(policy, self._other_tenant(node, policy) if policy.periods else None)
+
+    def _other_tenant(self, node: Node, policy: RetentionPolicy, path: Sequence[Link] = ()) -> TenantPath | None:
+        """Return the path by which a policy finds a node's tenant, unless it leads to the batch's tenant."""
+        theirs = tenant_path(self._catalog, policy, path)
+        ours = self._tenant and TenantPath((*reversed(node.path), *self._tenant.links), self._tenant.column)
+        return None if theirs == ours else theirs
 
 
-def _is_here(db: Connection, source: HoldSource) -> bool:
-    """Whether a source is about this database.
-
-    If its policy names the database in another way, it is if all of its tables and columns are here. Else it is even if
-    one is missing: a mistake, for which :func:`read_schema` raises.
-    """
-    tables = (source.table, source.holds.table)
-    return not source.elsewhere or all(has_columns(db, name, columns_of(source, name)) for name in tables)
-
-
-def read_schema(db: Connection, policy: RetentionPolicy) -> Schema:
-    """Looks up all that the policy names. Raises :class:`ConfigError` for what a sweep would misread."""
-    types = {table: types_of(db, table) for table in dict.fromkeys(table for table, _, _ in _wanted(policy))}
-    is_postgres = db.dialect.name == "postgresql"
-    for table, name, allowed in _wanted(policy):
-        if name not in types[table]:
-            raise ConfigError(f"{table} has no column {name}", param="cleanup")
-        if is_postgres and not isinstance(types[table][name], allowed):
-            what = f"{table}.{name} cannot be used: it is {types[table][name]}"
-            hint = _HINTS.get(allowed, "an age is a time, or a number with its unit")
-            raise ConfigError(what, param="cleanup", hint=hint)
-    for source in policy.others:
-        if source.tenant != policy.tenant and source.holds.tenant is not None:
-            names = f"{policy.tenant} and {source.tenant}"
-            what = f"policies of {policy.table} find holds by {names}: only one can be its tenant"
-            raise ConfigError(what, param="tenant", hint="name the same column in all of them")
-    keys = ForeignKeys(db)
-    check_children(keys, policy)
-    by_text = set[Holds]()
-    for source in policy.sources:
-        check_holds(db, source.holds)
-        if isinstance(types[source.table][source.named], sa.String):
-            by_text.add(source.holds)
-        if is_postgres:
-            _check_capitals(source, types)
-    if is_postgres:
-        _check_tenants(db, policy)
-    closed_too = frozenset(keeping_cases(keys, policy))
-    return Schema(types, frozenset(), closed_too) if is_postgres else Schema({}, frozenset(by_text), closed_too)
-
-
-def columns_of(one: RetentionPolicy | HoldSource, table: str) -> set[str]:
-    """Which of a table's columns a policy names, or a source."""
-    wanted = _wanted_of_source(one) if isinstance(one, HoldSource) else _wanted(one)
-    return {column for name, column, _ in wanted if name == table}
-
-
-def _wanted(policy: RetentionPolicy) -> Iterator[_Wanted]:
-    """All that a policy names."""
-    yield from _wanted_of_rows(policy)
-    yield from ((policy.table, name, _ANY) for name, _ in policy.anonymise)
-    for source in policy.sources:
-        yield from _wanted_of_source(source)
-    yield from ((child.table, child.column, _ANY) for child in policy.children)
-    if policy.tenants is not None:
-        yield policy.tenants.table, policy.tenants.column, _KEYS
-
-
-def _wanted_of_source(source: HoldSource) -> Iterator[_Wanted]:
-    yield from _wanted_of_rows(source)
-    holds = source.holds
-    yield source.table, source.named, _ANY
-    yield holds.table, holds.object, _ANY
-    if holds.tenant is not None:
-        yield holds.table, holds.tenant, _KEYS
-    if holds.released is not None:
-        yield holds.table, holds.released, (*_RELEASES, *NUMBERS) if source.unit else _RELEASES
-
-
-def _wanted_of_rows(one: RetentionPolicy | HoldSource) -> Iterator[_Wanted]:
-    yield one.table, one.key, _KEYS
-    yield one.table, one.tenant, _KEYS
-    yield one.table, one.age, NUMBERS if one.unit else _TIMES
-
-
-def _check_capitals(source: HoldSource, types: Mapping[str, Types]) -> None:
-    """Raises :class:`ConfigError` if capitals count in what names a row, and not in what its case says."""
-    named, object_ = types[source.table][source.named], types[source.holds.table][source.holds.object]
-    if isinstance(named, CITEXT) != isinstance(object_, CITEXT):
-        names = f"{source.holds.table}.{source.holds.object} and {source.table}.{source.named}"
-        what = f"{names} do not take the same texts for one"
-        raise ConfigError(what, param="holds", hint="let both be citext, or none")
-
-
-def _check_tenants(db: Connection, policy: RetentionPolicy) -> None:
-    """Raises :class:`ConfigError` if a column's collation takes two spellings for one tenant, other than by capitals.
-
-    The guard locks a tenant's name. Who places a hold under another spelling would not wait for the tenant's batches.
-    """
-    columns = [(policy.table, policy.tenant)]
-    for source in policy.sources:
-        columns += [(source.table, source.tenant)]
-        columns += [] if source.holds.tenant is None else [(source.holds.table, source.holds.tenant)]
-    for table, column in dict.fromkeys(columns):
-        if column in db.scalars(statement("loose_columns"), {"name": quoted(table)}).all():
-            what = f"{table}.{column} cannot be used: its collation takes tenants for one that are spelled differently"
-            raise ConfigError(what, param="cleanup", hint="citext can be used, and so can every other collation")
+def _named_by(holds: Holds, key: tuple[str, ...], policy: RetentionPolicy) -> tuple[str, ...]:
+    """Return the default for ``holds.names``: the key, without its age and tenant columns if ``object`` is shorter."""
+    for implied in (policy.age, policy.tenant):
+        if len(key) > len(as_tuple(holds.object)):
+            key = tuple(name for name in key if name != implied)
+    return key if holds.object else ()

@@ -23,7 +23,7 @@ from redrive.cleanup.forecast import Forecast, forecast
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.report import Proof, Standing, SweepView, TenantView, row_of, view
 from redrive.cleanup.rows import Scope, Value
-from redrive.cleanup.schema import with_sources_here
+from redrive.cleanup.schema import guarded_tables
 from redrive.cleanup.tables import PARTITION, SWEEP, admit_alone, check_installed, install, stop_batches
 from redrive.cleanup.target import PATIENT_MS, Target, Targets, explained
 from redrive.domain.actor import Role, permit
@@ -344,8 +344,7 @@ class Sweeps:
 
 def _install(policies: Sequence[RetentionPolicy], db: sa.Connection) -> None:
     """Make redrive's tables, and triggers wherever one of the policies has to look for holds."""
-    sources = (source for policy in policies for source in with_sources_here(db, policy).sources)
-    install(db, dict.fromkeys(source.holds for source in sources))
+    install(db, dict.fromkeys(guard for policy in policies for guard in guarded_tables(db, policy)))
 
 
 def _order(one: SweepView) -> tuple[int, str]:

@@ -46,24 +46,33 @@ def test_a_policys_version_is_the_same_in_every_release() -> None:
 @pytest.mark.parametrize(
     ("change", "said"),
     [
-        ({"holds": None}, "holds is a table"),
-        ({"table": "note; DROP TABLE note"}, "table is no name"),
-        ({"age": "created_at, id"}, "age is no name"),
-        ({"tenant": "crm.tenant_id"}, "tenant is no name"),
-        ({"keep": "5m"}, "keep is an hour at least"),
+        ({"holds": None}, "holds must"),
+        ({"table": "note; DROP TABLE note"}, "table is not a valid name"),
+        ({"age": "created_at, id"}, "age is not a valid name"),
+        ({"tenant": "crm.tenant_id"}, "tenant is not a valid name"),
+        ({"keep": "5m"}, "keep must"),
         ({"keeps": "5m"}, "cleanup.notes.keeps is not known"),
-        ({"holds": {"table": "hold", "objects": "x"}}, "holds is a table with its table and object"),
+        ({"holds": {"table": "hold", "objects": "x"}}, "holds.objects is not known"),
         ({"holds": {"table": "hold", "object": "x", "relased": "y"}}, "holds.relased is not known"),
-        ({"batch": 0}, "batch is a whole number from 1 to 5,000"),
-        ({"lock_timeout": "1h"}, "lock_timeout is from 1 ms to 10 minutes"),
-        ({"unit": "minutes"}, "unit is one of: s, ms, us"),
-        ({"children": [{"table": "line"}]}, "children is a list"),
-        ({"anonymise": "mail"}, "anonymise is a list"),
-        ({"function": "shop:archive"}, "function is a Python function"),
-        ({"divide": "shop:by_year"}, "divide is a Python function"),
-        ({"tenants": "agency"}, "tenants is a table with its table and column"),
-        ({"tenants": {"table": "agency", "column": "a b"}}, "tenants.column is no name"),
-        ({"function": print, "anonymise": ["mail"]}, "a function does all of it"),
+        ({"batch": 0}, "batch must be a whole number from 1 to 5,000"),
+        ({"lock_timeout": "1h"}, "lock_timeout must be from 1 ms to 10 minutes"),
+        ({"unit": "minutes"}, "unit must be one of: s, ms, us"),
+        ({"children": [{"table": "line"}]}, "children must be a list"),
+        ({"anonymise": "mail"}, "anonymise must be a list"),
+        ({"function": "shop:archive"}, "function must be a Python function"),
+        ({"divide": "shop:by_year"}, "divide must be a Python function"),
+        ({"tenants": "agency"}, "tenants must"),
+        ({"tenants": {"table": "agency", "column": "a b"}}, "tenants.column is not a valid name"),
+        ({"function": print, "anonymise": ["mail"]}, "function cannot be combined"),
+        ({"holds": []}, "holds must"),
+        ({"holds": {"table": "hold"}}, "holds must"),
+        ({"where": " "}, "where must"),
+        ({"key": ["id", "id"]}, "key lists"),
+        ({"max_share": 20}, "max_share must"),
+        ({"expires": "expires_at"}, "age and expires"),
+        ({"tenant": False, "holds": {"table": "hold", "tenant": "org"}}, "tenant = false"),
+        ({"tenants": {"table": "org", "column": "id", "keep": "months"}}, "tenants.unit"),
+        ({"soft_delete": "gone", "children": [{"table": "a", "column": "b"}]}, "soft_delete cannot"),
         ({"health": {"query": 1}}, "health.query must be text"),
     ],
 )
@@ -82,3 +91,28 @@ def test_holds_must_be_said() -> None:
     with pytest.raises(InvalidInput, match=r"cleanup\.notes: holds is missing") as raised:
         parse_policies({"notes": {name: value for name, value in NOTES.items() if name != "holds"}})
     assert raised.value.hint is not None
+
+
+def test_months_and_max_share_do_not_change_an_equivalent_policys_version() -> None:
+    years, months = (
+        parse_policies({"notes": {**NOTES, **change}})["notes"] for change in ({}, {"keep": "84mo", "max_share": "20%"})
+    )
+    assert (months.version, months.subject, months.max_share) == (years.version, years.subject, 0.2)
+
+
+@pytest.mark.parametrize(
+    "option",
+    [
+        {"where": "note = 'a; b'"},
+        {"holds": {"column": "legal_hold"}},
+        {"soft_delete": "deleted_at"},
+        {"tenants": {"table": "org", "column": "id", "keep": "days", "unit": "d"}},
+    ],
+)
+def test_a_sweep_cannot_continue_without_an_option_that_it_began_with(option: dict[str, Any]) -> None:
+    began, now = (parse_policies({"notes": {**NOTES, **change}})["notes"] for change in (option, {}))
+    assert (began.may_do(began.subject), now.may_do(began.subject), now.version == began.version) == (
+        True,
+        False,
+        False,
+    )

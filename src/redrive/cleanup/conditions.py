@@ -1,0 +1,198 @@
+"""Translate a graph into SQL conditions on a row of the swept table.
+
+Paths are written as joins rather than nested subqueries, because SQLite limits the depth of a statement. Parameter
+names begin with a digit so that SQLAlchemy never mistakes one for a column's new value in an UPDATE.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+import sqlalchemy as sa
+from sqlalchemy import ColumnElement, FromClause, and_, func, or_
+
+from redrive.cleanup import holds
+from redrive.cleanup.columns import TEXT, any_row, comparable, condition, equal, filtered, parameter, read
+from redrive.cleanup.graph import Graph, Link, Node, Protection, Reference, TenantPath
+from redrive.cleanup.policy import PERIOD_UNITS, SHORTEST, RowHold, Tenants, last_name
+from redrive.cleanup.times import EARLIEST, before, since, unless
+
+Test = ColumnElement[bool]
+AS_OF: Final = sa.bindparam("1as_of", type_=sa.BigInteger())
+"""The instant from which retention periods are counted back."""
+
+
+class Conditions:
+    """The reasons for which an expired row of the swept table must stay. No test is ever NULL."""
+
+    def __init__(self, graph: Graph) -> None:
+        self._graph = graph
+        self.table = graph.table(graph.root.table)
+        self.tenant: ColumnElement[Any] = sa.null()
+        """The batch's tenant, as a parameter."""
+        if graph.tenant is not None:
+            self.tenant = parameter(self.tenant_column(), "1tenant")
+        self.by_source: list[tuple[Node, Protection, Test]] = []
+        """The tests of each hold source, on the row itself or on a descendant."""
+        self.held: list[Test] = []
+        self.blocked: list[tuple[str, Test]] = []
+        """The other tests, each with the table that blocks the row."""
+        for node in graph.nodes:
+            self._add(node)
+        self.free = and_(sa.true(), *(~test for test in self.held), *(~test for _, test in self.blocked))
+        """True if the row is neither held nor blocked."""
+
+    def _add(self, node: Node) -> None:
+        rows = self._graph.table(node.table) if node.path else self.table
+        # A table of the same name in another schema would hide the swept table from subqueries.
+        hides_root = node.path and last_name(node.table) == last_name(self._graph.root.table)
+        row = rows.alias() if hides_root else rows
+        for protection in node.protections:
+            tests = holds.held(self._graph, node, protection, row, self.tenant_of(row, protection.tenant))
+            if protection.same_tenant is not None:
+                tests.append(holds.folded(row.c[protection.same_tenant]).is_distinct_from(holds.folded(self.tenant)))
+            if node.path:
+                tests = [self._any_descendant(node, row, or_(*tests))]
+            self.held += tests
+            self.by_source.append((node, protection, or_(*tests)))
+        if node.retentions:
+            self.blocked.append((node.table, self._any_descendant(node, row, self._retained(node, row))))
+        for reference in node.references:
+            test = self._any_descendant(node, row, self._referenced(reference, row))
+            if reference.is_hold:
+                self.held.append(test)
+            else:
+                self.blocked.append((reference.link.table, test))
+
+    def _retained(self, node: Node, row: FromClause) -> Test:
+        """Test whether a child's own policies keep it: none selects it, or one that does has not expired it."""
+        tests = [unless(or_(*(condition(one.policy.where) for one in node.retentions)))]
+        for one in node.retentions:
+            policy, age = one.policy, row.c[one.policy.age]
+            cutoff = self.cutoff(policy.periods, self.tenant_of(row, one.tenant), AS_OF - _big(policy.keep_us))
+            expired = and_(since(age, policy.unit, EARLIEST), before(age, policy.unit, cutoff))
+            tests.append(and_(func.coalesce(condition(policy.where), sa.false()), unless(expired)))
+        return or_(*tests)
+
+    def _referenced(self, reference: Reference, row: FromClause) -> Test:
+        """Test whether a row is referred to by a row that is not deleted with the same root."""
+        table = self._graph.table(reference.link.table)
+        wheres = {node: node.path[-1].where for node in reference.unless if node.path and node.path[-1].where}
+        labels = {
+            node: condition(where).label(f"{number}matches") for number, (node, where) in enumerate(wheres.items())
+        }
+        other = sa.select(table, *labels.values()).subquery() if labels else table.alias()
+        stays = []
+        for node in reference.unless:
+            matches = other.c[labels[node].name] if node in labels else sa.true()
+            stays.append(unless(and_(matches, self._descends_from_root(node, other))))
+        return any_row(other, _joined(reference.link, other, row), *stays)
+
+    def unflagged(self, node: Node, row: FromClause) -> Iterator[Test]:
+        """Yield the tests that a row is not held by its own columns."""
+        for one in node.protections:
+            if isinstance(one.holds, RowHold):
+                yield ~holds.flagged(one.holds, row, one.unit)
+
+    # Paths from the root to a node
+
+    def _descend(self, top: FromClause, links: Sequence[Link]) -> tuple[list[FromClause], list[Test]]:
+        """Return ``top`` and the tables below it, with their join conditions."""
+        tables, joins = [top], []
+        for link in links:
+            tables.append(filtered(self._graph.table(link.table), condition(link.where)))
+            joins.append(_joined(link, tables[-1], tables[-2]))
+        return tables, joins
+
+    def _below_root(self, tables: Sequence[FromClause], *tests: Test) -> Test:
+        return sa.exists().where(*tests).correlate_except(*tables[1:]) if tables[1:] else and_(*tests)
+
+    def _any_descendant(self, node: Node, row: FromClause, test: Test) -> Test:
+        """Turn a test on a node's row into a test on the root row."""
+        if not node.path:
+            return test
+        *upper, link = node.path
+        tables, joins = self._descend(self.table, upper)
+        return self._below_root(
+            tables, *joins, any_row(row, _joined(link, row, tables[-1]), condition(link.where), test)
+        )
+
+    def _descends_from_root(self, node: Node, row: FromClause) -> Test:
+        if not node.path:
+            return and_(*(row.c[name] == self.table.c[name] for name in self._graph.key))
+        tables, joins = self._descend(self.table, node.path[:-1])
+        return self._below_root(tables, *joins, _joined(node.path[-1], row, tables[-1]))
+
+    def under(self, node: Node, row: FromClause, roots: Test) -> Test:
+        """Test whether a row is linked to a root row that matches ``roots``. The node's ``where`` is not applied."""
+        *upper, link = node.path
+        top = sa.select(*(self.table.c[name] for name in node.path[0].referred)).where(roots).correlate(None)
+        tables, joins = self._descend(top.subquery(), upper)
+        return among([(row.c[own], tables[-1].c[referred]) for own, referred in link.pairs], *joins)
+
+    # Tenants
+
+    def tenant_column(self) -> sa.ColumnClause[Any]:
+        """Return the column that stores tenants, on a new clause for its table."""
+        path = self._graph.tenant
+        assert path is not None
+        return self._graph.table(path.links[-1].parent if path.links else self._graph.root.table).c[path.column]
+
+    def _ascend(self, row: FromClause, path: TenantPath) -> tuple[list[FromClause], list[Test]]:
+        tables: list[FromClause] = [self._graph.table(link.parent).alias() for link in path.links]
+        return tables, list(map(_joined, path.links, [row, *tables], tables))
+
+    def tenant_of(self, row: FromClause, path: TenantPath | None) -> ColumnElement[Any]:
+        """Return the tenant at the end of a path, or the batch's tenant if there is no path."""
+        if path is None or not path.links:
+            return self.tenant if path is None else row.c[path.column]
+        tables, joins = self._ascend(row, path)
+        return sa.select(tables[-1].c[path.column]).where(*joins).correlate_except(*tables).scalar_subquery()
+
+    def owned_by(self, tenant: ColumnElement[Any]) -> Test:
+        """Test whether the root row belongs to a tenant."""
+        path = self._graph.tenant
+        if path is None or not path.links:
+            return sa.true() if path is None else self.table.c[path.column] == tenant
+        tables, joins = self._ascend(self.table, path)
+        link = path.links[0]
+        parents = sa.select(*(tables[0].c[name] for name in link.referred)).correlate_except(*tables)
+        own = sa.tuple_(*(self.table.c[name] for name in link.columns))
+        return own.in_(parents.where(*joins[1:], tables[-1].c[path.column] == tenant))
+
+    def cutoff(
+        self, periods: Tenants | None, tenant: ColumnElement[Any], default: ColumnElement[int]
+    ) -> ColumnElement[int]:
+        """Return a tenant's cutoff: ``default`` if it has no period, and 0 if its period is unusable."""
+        if periods is None or periods.keep is None:
+            return default
+        tenants = self._graph.table(periods.table).alias()
+        name, period = tenants.c[periods.column], tenants.c[periods.keep]
+        text = sa.cast(period, TEXT)
+        is_number = text.regexp_match(r"^[0-9]{1,12}(\.[0-9]{1,20})?$")
+        length = sa.cast(sa.case((is_number, text)), sa.Double[float]()) * _big(PERIOD_UNITS[periods.unit])
+        usable = length.between(_big(SHORTEST), AS_OF)
+        cutoff = sa.case((period.is_(None), default), (usable, AS_OF - sa.cast(length, sa.BigInteger())), else_=0)
+        earliest = sa.select(func.min(cutoff)).select_from(tenants).correlate_except(tenants)
+        # The exact comparison uses the index. The second one runs only if the first finds no row.
+        matches = (equal(name, tenant), holds.folded(name) == holds.folded(tenant))
+        return func.coalesce(
+            *(earliest.where(one).scalar_subquery() for one in matches), default, type_=sa.BigInteger()
+        )
+
+
+def among(pairs: Sequence[tuple[ColumnElement[Any], ColumnElement[Any]]], *where: Test) -> Test:
+    """Test whether the left columns equal the right columns of any row that matches ``where``."""
+    cast = [(one, other) if comparable(one.type, other.type) else (read(one), read(other)) for one, other in pairs]
+    left, right = zip(*cast, strict=True)
+    return sa.tuple_(*left).in_(sa.select(*right).where(*where).correlate(None))
+
+
+def _joined(link: Link, child: FromClause, parent: FromClause) -> Test:
+    # With the parent on the left, SQLite uses the same collation as it does for the foreign key.
+    return and_(*(equal(parent.c[referred], child.c[own]) for own, referred in link.pairs))
+
+
+def _big(number: int) -> ColumnElement[int]:
+    return sa.literal(number, sa.BigInteger())

@@ -1,0 +1,216 @@
+"""A policy resolved against a live schema: the tables that a deletion reaches, and the rules that protect their rows.
+
+The swept table is the root of a tree. Declared children and cascading foreign keys are its branches, so a table appears
+once for each path that leads to it. Any other foreign key into the tree is a reference, which blocks the deletion.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+
+import sqlalchemy as sa
+from sqlalchemy.types import NullType
+
+from redrive.cleanup.columns import Types, table_of
+from redrive.cleanup.policy import REFLECTED, Holds, RetentionPolicy, RowHold, as_tuple, last_name, terms
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """Rows of ``table`` that match ``where`` refer by ``columns`` to the ``referred`` columns of ``parent``."""
+
+    table: str
+    columns: tuple[str, ...]
+    parent: str
+    referred: tuple[str, ...]
+    where: str | None = None
+    enforced: bool = field(default=True, compare=False)
+    """Whether a foreign key backs the link. If so, locking a parent row prevents new rows from referring to it."""
+
+    @property
+    def pairs(self) -> list[tuple[str, str]]:
+        """Each column with the column that it refers to."""
+        return list(zip(self.columns, self.referred, strict=True))
+
+
+@dataclass(frozen=True, slots=True)
+class TenantPath:
+    """The location of a row's tenant: follow ``links`` from child to parent, then read ``column``."""
+
+    links: tuple[Link, ...]
+    column: str
+
+
+@dataclass(frozen=True, slots=True)
+class Protection:
+    """A hold source that applies to a node's rows."""
+
+    holds: Holds | RowHold
+    names: tuple[str, ...]
+    """The node's columns that a hold's ``object`` refers to."""
+    unit: str | None
+    tenant: TenantPath | None
+    """Set if the row's tenant may differ from the batch's tenant."""
+    same_tenant: str | None = None
+    """A column that must contain the batch's tenant. Otherwise the guard misses the row, which then counts as held."""
+
+
+@dataclass(frozen=True, slots=True)
+class Retention:
+    """A policy of a child's own table. The child cannot be deleted before it expires under that policy."""
+
+    policy: RetentionPolicy
+    tenant: TenantPath | None
+    """Set if the policy has per-tenant periods and the row's tenant may differ from the batch's tenant."""
+
+
+@dataclass(eq=False, slots=True)
+class Reference:
+    """A link whose rows prevent the deletion of the row that they refer to."""
+
+    link: Link
+    is_hold: bool = False
+    """Whether it comes from the row's hold table. The row then counts as held rather than blocked."""
+    immediate: bool = False
+    """Whether the database checks it after each row rather than after the statement."""
+    unless: list[Node] = field(default_factory=list)
+    """Nodes that are deleted early enough. Their rows do not block the root row that they are deleted with."""
+
+
+@dataclass(eq=False, slots=True)
+class Node:
+    """The rows of one table that are reached from the swept table by one path."""
+
+    table: str
+    path: tuple[Link, ...]
+    """The links from the root down to this node."""
+    declared: bool
+    """False if the node was found by following ON DELETE CASCADE."""
+    protections: list[Protection] = field(default_factory=list)
+    retentions: list[Retention] = field(default_factory=list)
+    references: list[Reference] = field(default_factory=list)
+    children: list[Node] = field(default_factory=list)
+
+    def walk(self) -> Iterator[Node]:
+        """Yield this node and its descendants, parents first."""
+        yield self
+        for child in self.children:
+            yield from child.walk()
+
+
+@dataclass(frozen=True, eq=False)
+class Graph:
+    """Everything that statements need to know about a policy's tables."""
+
+    policy: RetentionPolicy
+    root: Node
+    key: tuple[str, ...]
+    """The policy's key, extended by the partition columns if it is unique only together with them."""
+    unique: bool
+    tenant: TenantPath | None
+    deletion_order: list[Node]
+    """The nodes below the root, in an order that satisfies their foreign keys."""
+    nullified: list[Link]
+    """Foreign keys that the database resets when a row is deleted."""
+    types: Mapping[str, Types]
+    is_postgres: bool
+
+    def table(self, name: str) -> sa.TableClause:
+        """Build a new clause for one of the tables."""
+        types = self.types[name]
+        return table_of(name, types if self.is_postgres else dict.fromkeys(types, NullType()))
+
+    @cached_property
+    def nodes(self) -> list[Node]:
+        """All nodes, parents first."""
+        return list(self.root.walk())
+
+    @cached_property
+    def guards(self) -> list[Holds]:
+        """The tables whose writers must wait for batches. Without a ``tenant``, they wait for those of all tenants."""
+        found = []
+        for node in self.nodes:
+            for one in node.protections:
+                if isinstance(one.holds, Holds):
+                    found.append(self._guard(one.holds.table, None if one.tenant else one.holds.tenant))
+            for rule in node.retentions if node.path else [Retention(self.policy, None)]:
+                if periods := rule.policy.periods:
+                    found.append(self._guard(periods.table, None if rule.tenant else periods.column))
+        return list(dict.fromkeys(found))
+
+    def _guard(self, table: str, tenant: str | None) -> Holds:
+        # The trigger would lock a char(n) name with its padding, and batches lock it without.
+        padded = self.is_postgres and tenant is not None and isinstance(self.types[table][tenant], sa.CHAR)
+        return Holds(table, tenant=None if padded else tenant)
+
+    @cached_property
+    def locked_nodes(self) -> list[Node]:
+        """The nodes below the root in which a concurrent change could make a deletion wrong, parents first."""
+        exempt = {other for node in self.nodes for one in node.references for other in one.unless}
+        return [
+            node
+            for node in self.nodes[1:]
+            if node.protections or node.retentions or node.references or node.children or node in exempt
+        ]
+
+    def tenant_paths(self, node: Node) -> list[TenantPath]:
+        """Return the paths by which conditions on a node look up tenants."""
+        paths = [one.tenant for one in node.protections] + [one.tenant for one in node.retentions]
+        return [path for path in dict.fromkeys(paths if node.path else [self.tenant, *paths]) if path]
+
+    @cached_property
+    def single_statement(self) -> bool:
+        """Whether one statement can safely select and delete a batch.
+
+        After waiting for a concurrent update, PostgreSQL re-evaluates conditions on the row itself but does not see
+        changes to other tables. So no update may be able to change which rows of other tables matter.
+        """
+        root = self.root
+        plain = self.is_postgres and self.policy.deletes and self.policy.function is None and len(self.key) == 1
+        held_by_key = all(set(one.names) <= set(self.key) and not one.tenant for one in root.protections)
+        linked = root.children or any(not one.is_hold for one in root.references) or (self.tenant and self.tenant.links)
+        return plain and held_by_key and not linked
+
+    def locked_tables(self) -> list[str]:
+        """Return the tables in which batches lock rows, which requires the UPDATE privilege on PostgreSQL."""
+        if self.single_statement:
+            return []
+        hops = [link.parent for node in self.nodes for path in self.tenant_paths(node) for link in path.links]
+        return list(dict.fromkeys([self.root.table, *(node.table for node in self.locked_nodes), *hops]))
+
+    def indexes(self) -> list[tuple[str, tuple[str, ...], int]]:
+        """Return the indexes that batches need: the table, the ideal columns, and how many of those are required."""
+        hops = self.tenant.links if self.tenant else ()
+        lookups = [*(link.columns for link in hops), (self.tenant.column,) if self.tenant else ()]
+        leading = (*lookups[0], self.policy.age)
+        found = [(self.root.table, tuple(dict.fromkeys((*leading, *self.key))), len(leading))]
+        found += [(link.parent, columns, 1) for link, columns in zip(hops, lookups[1:], strict=True)]
+        found += [(one.table, as_tuple(one.object), 1) for one in self.policy.all_holds if isinstance(one, Holds)]
+        links = [node.path[-1] for node in self.nodes[1:]] + self.nullified
+        links += [one.link for node in self.nodes for one in node.references if not one.is_hold]
+        found += [(link.table, link.columns, 1) for link in links]
+        return [index for index in dict.fromkeys(found) if index[1]]
+
+    @cached_property
+    def subject(self) -> str:
+        """The policy's subject, plus the holds that it does not mention."""
+        policy = self.policy
+        shared = (*policy.others, *(one for child in policy.children for one in child.sources))
+        mentioned = {_term(one.table, one.holds) for one in shared}
+        mentioned |= {_term(policy.table, holds) for holds in policy.all_holds}
+        return "; ".join([policy.subject, *sorted(self._hold_terms - mentioned)])
+
+    def may_do(self, subject: str) -> bool:
+        """Return whether the policy matches a sweep's subject and observes every hold source known at its start."""
+        reflected = {term for term in subject.split("; ") if term.startswith(REFLECTED)}
+        return self.policy.may_do(subject) and reflected <= self._hold_terms
+
+    @cached_property
+    def _hold_terms(self) -> set[str]:
+        return {_term(node.table, one.holds) for node in self.nodes for one in node.protections}
+
+
+def _term(table: str, holds: Holds | RowHold) -> str:
+    return f"{REFLECTED}{last_name(table)} {terms(holds)}"

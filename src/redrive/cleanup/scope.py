@@ -1,0 +1,61 @@
+"""Ranges of rows within a swept table, and their counts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final, NamedTuple, Self
+
+Value = str | int
+Key = Value | tuple[Value, ...]
+Place = Sequence[Value]
+"""A position in the deletion order: a row's age, followed by its key columns."""
+ALL_ROWS: Final = "all"
+"""The name of the only tenant of a policy with ``tenant = false``."""
+
+
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """One tenant's rows with ``since_at <= age < cutoff_at`` and ``after < place <= upto``."""
+
+    tenant: Value
+    cutoff_at: int
+    after: Place | None = None
+    upto: Place | None = None
+    since_at: int | None = None
+    as_of: int | None = None
+    """The instant from which periods are counted back. If it is set, ``cutoff_at`` is final. Otherwise ``cutoff_at`` is
+    the policy's cutoff, and statements substitute the tenant's own period if there is one."""
+
+    @classmethod
+    def of(cls, bounds: Mapping[str, Any], cutoff_at: int) -> Self:
+        """Build the scope of a partition. A cutoff stored for its tenant replaces the sweep's ``cutoff_at``."""
+        cutoff_at = bounds.get("cutoff_at", cutoff_at)
+        until_at = bounds.get("until_at")
+        before = cutoff_at if until_at is None else min(cutoff_at, until_at)
+        return cls(
+            bounds["tenant"], before, bounds["after"], bounds["upto"], bounds.get("since_at"), bounds.get("as_of")
+        )
+
+    def beyond(self, place: Place | None) -> Scope:
+        """Return the part of the scope after a position."""
+        return self if place is None else replace(self, after=place)
+
+
+class Counts(NamedTuple):
+    """Expired rows by outcome. Each row is counted once, and a hold takes precedence over a block."""
+
+    free: int
+    held: int
+    blocked_by: Mapping[str, int]
+    """Blocked rows, by the first table that blocks them."""
+
+    @property
+    def blocked(self) -> int:
+        """Rows that stay because of a reference, or because a child has not expired."""
+        return sum(self.blocked_by.values())
+
+    @property
+    def due(self) -> int:
+        """All expired rows."""
+        return self.free + self.held + self.blocked

@@ -1,0 +1,131 @@
+"""Count the effect of a sweep on every table, without changing anything."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import sqlalchemy as sa
+from sqlalchemy import Connection, and_, or_
+
+from redrive.cleanup.columns import condition
+from redrive.cleanup.conditions import Test
+from redrive.cleanup.custom_partitions import CHUNK, partitions
+from redrive.cleanup.holds import flagged, open_holds
+from redrive.cleanup.policy import Holds, RowHold
+from redrive.cleanup.rows import Rows, built_once
+from redrive.cleanup.scope import Counts, Scope
+from redrive.ledger.records import Record
+
+_Source = tuple[str, Holds | RowHold, str | None]
+"""The protected table, the hold source, and the unit of its numeric times."""
+
+
+@dataclass(frozen=True, slots=True)
+class TableCount(Record):
+    """The number of rows that a sweep would remove from a table, and the table's size."""
+
+    table: str
+    affected: int
+    total: int
+
+
+@dataclass(frozen=True, slots=True)
+class HoldCount(Record):
+    """The effect of one hold source on ``table``."""
+
+    table: str
+    source: str
+    open: int
+    """Holds in force."""
+    protected: int
+    """Expired rows of the swept table that stay because of them."""
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """The effect of a sweep on the current data."""
+
+    counts: Counts
+    tables: list[TableCount]
+    """The swept table, followed by its descendants."""
+    holds: list[HoldCount]
+
+
+def scopes(db: Connection, rows: Rows, cutoff_at: int) -> Iterator[Scope]:
+    """Yield scopes that together cover the rows of a sweep."""
+    if rows.policy.divide is not None:
+        yield from (Scope.of(bounds, cutoff_at) for bounds in partitions(db, rows, rows.policy.divide, cutoff_at))
+        return
+    last = None
+    while tenants := db.execute(*rows.tenants(last, cutoff_at, CHUNK)).all():
+        yield from (Scope(tenant, cutoff_at) for tenant, has_expired, _ in tenants if has_expired)
+        last = tenants[-1][0]
+
+
+def survey(db: Connection, rows: Rows, cutoff_at: int) -> Survey:
+    """Count the rows that a sweep would remove or keep. Reads every affected table in full."""
+    graph, children, sources = rows.graph, _child_tables(rows), list(_sources(rows))
+    held, blocked, sums = 0, Counter[str](), Counter[str | _Source]()
+    for scope in scopes(db, rows, cutoff_at):
+        counts = rows.count(db, scope)
+        sums[graph.root.table] += counts.free
+        held += counts.held
+        blocked.update(counts.blocked_by)
+        if counts.free and children:
+            queries, parameters = _affected(rows, scope)
+            sums.update({name: db.execute(query, parameters).scalar_one() for name, query in queries.items()})
+        if counts.held:
+            sums.update(dict(zip(sources, db.execute(*_protected(rows, scope)).one(), strict=True)))
+    tables = [
+        TableCount(name, sums[name], db.execute(_count(graph.table(name))).scalar_one())
+        for name in (graph.root.table, *children)
+    ]
+    holds = [HoldCount(one[0], str(one[1]), db.execute(_open(rows, one)).scalar_one(), sums[one]) for one in sources]
+    return Survey(Counts(sums[graph.root.table], held, dict(blocked)), tables, holds)
+
+
+def _child_tables(rows: Rows) -> list[str]:
+    return list(dict.fromkeys(node.table for node in rows.graph.nodes[1:]))
+
+
+def _sources(rows: Rows) -> dict[_Source, list[Test]]:
+    found: dict[_Source, list[Test]] = {}
+    for node, protection, test in rows.conditions.by_source:
+        found.setdefault((node.table, protection.holds, protection.unit), []).append(test)
+    return found
+
+
+@built_once
+def _affected(rows: Rows, scope: Scope) -> Any:
+    """Build a count of the deleted rows for each child table. A row reached by several paths counts once."""
+    found = {}
+    for name in _child_tables(rows):
+        table = rows.graph.table(name)
+        paths = (
+            and_(rows.conditions.under(node, table, rows.free(scope)), condition(node.path[-1].where))
+            for node in rows.graph.nodes
+            if node.table == name
+        )
+        found[name] = _count(table).where(or_(*paths))
+    return found
+
+
+@built_once
+def _protected(rows: Rows, scope: Scope) -> Any:
+    counts = (sa.func.count().filter(or_(*tests)) for tests in _sources(rows).values())
+    return sa.select(*counts).select_from(rows.conditions.table).where(rows.due(scope))
+
+
+def _open(rows: Rows, source: _Source) -> Any:
+    name, holds, unit = source
+    if isinstance(holds, Holds):
+        return _count(open_holds(rows.graph, holds, unit))
+    table = rows.graph.table(name)
+    return _count(table).where(flagged(holds, table, unit))
+
+
+def _count(table: sa.FromClause) -> Any:
+    return sa.select(sa.func.count()).select_from(table)

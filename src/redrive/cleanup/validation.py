@@ -1,0 +1,145 @@
+"""Checks that refuse columns and conditions which a sweep would misread. Each raises :class:`ConfigError`."""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final, NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy.dialects.postgresql import CITEXT
+
+from redrive.cleanup.columns import NUMBERS, condition, quoted, table_of
+from redrive.cleanup.policy import Holds, RetentionPolicy, RowHold, as_tuple
+from redrive.cleanup.references import Catalog
+from redrive.cleanup.tables import check_holds, statement
+from redrive.cleanup.times import is_flag
+from redrive.errors import ConfigError
+
+
+class Allowed(NamedTuple):
+    """The PostgreSQL types that an option accepts, and their description."""
+
+    types: tuple[type[Any], ...]
+    description: str
+
+
+_TIMES: Final = (sa.DateTime, sa.Date)
+_TENANT: Final = Allowed((*NUMBERS, sa.Text, sa.VARCHAR, sa.CHAR, sa.Uuid), "an integer, text or UUID column")
+_KEY: Final = Allowed((*_TENANT.types, *_TIMES, sa.NUMERIC, sa.Enum), "a number, text, UUID, enum or time column")
+_FLAG: Final = Allowed((sa.Boolean, *NUMBERS), "a boolean or integer column, or test a status with where")
+_FLAG_OR_TIME: Final = Allowed((*_FLAG.types, *_TIMES), "a boolean, integer or time column")
+_PERIOD: Final = Allowed((*NUMBERS, sa.Numeric, sa.Float, sa.String), "a column that contains a number")
+_MEANS_OPEN: Final = re.compile(
+    r"(is)?(legal)?(hold|case)?(is|still)?(active|open|enabled|held|(on)?hold|inforce|ineffect|current|valid)(flag)?"
+)
+_MEANS_ENDED: Final = re.compile(
+    r"(is)?(legal)?(hold|case)?(is)?(released|closed|lifted|ended|inactive|disabled|revoked|expired|deleted)(flag)?"
+)
+_MEANS_START: Final = re.compile(r".*((held|hold|placed|locked|frozen|created|started)at|since)")
+
+
+def check_columns(catalog: Catalog, table: str, *names: str | None, allowed: Allowed | None = None) -> None:
+    """Check that the columns exist and, on PostgreSQL, have an allowed type."""
+    types = catalog.columns(table)
+    for name in filter(None, names):
+        if name not in types:
+            raise ConfigError(f"{table} has no column {name}", param="cleanup", hint=f"it has: {', '.join(types)}")
+        if allowed and catalog.is_postgres and not isinstance(types[name], allowed.types):
+            what = f"{table}.{name} cannot be used: it is {types[name]}"
+            raise ConfigError(what, param="cleanup", hint=f"use {allowed.description}")
+
+
+def check_condition(catalog: Catalog, table: str, where: str | None) -> None:
+    """Check a condition against its table alone. Inside a larger query, a wrong name could match another table."""
+    if where is None:
+        return
+    # Without parentheses around it, text such as "a) OR (b" is a syntax error.
+    bare = sa.case((sa.literal_column(f"{where}\n"), 1))
+    try:
+        with catalog.db.begin_nested():
+            catalog.db.execute(sa.select(bare).select_from(table_of(table, {})).where(condition(where)).limit(0)).all()
+    except sa.exc.DBAPIError as exc:
+        if catalog.is_postgres and isinstance(exc, sa.exc.OperationalError):
+            raise  # a lock timeout or a lost connection is not the policy's fault
+        reason = str(exc.orig).partition("\n")[0]
+        hint = f"write one SQL condition over the columns of {table}"
+        raise ConfigError(f"where = {where!r} is not valid for {table}: {reason}", param="where", hint=hint) from None
+
+
+def check_tenant(catalog: Catalog, table: str, column: str) -> None:
+    """Check a tenant column. The guard locks tenants by name, so equal names may differ only in case."""
+    check_columns(catalog, table, column, allowed=_TENANT)
+    if catalog.is_postgres and column in catalog.db.scalars(statement("loose_columns"), {"name": quoted(table)}).all():
+        what = f"{table}.{column} cannot be used: its collation is nondeterministic"
+        raise ConfigError(what, param="cleanup", hint="use citext or a deterministic collation")
+
+
+def check_expiry(catalog: Catalog, table: str, policy: RetentionPolicy) -> None:
+    """Check the options that determine when a row of the table expires."""
+    allowed = Allowed(NUMBERS if policy.unit else _TIMES, "a time column, or an integer column together with unit")
+    check_columns(catalog, table, policy.age, allowed=allowed)
+    check_condition(catalog, table, policy.where)
+    if policy.tenants is not None:
+        check_columns(catalog, policy.tenants.table, policy.tenants.column, allowed=_TENANT)
+    if periods := policy.periods:
+        check_columns(catalog, periods.table, periods.keep, allowed=_PERIOD)
+        check_tenant(catalog, periods.table, periods.column)
+        check_holds(catalog.db, Holds(periods.table))
+
+
+def check_action(catalog: Catalog, policy: RetentionPolicy) -> None:
+    """Check the key, and the columns that the policy writes."""
+    table, column = policy.table, policy.soft_delete
+    check_columns(catalog, table, *policy.key_columns, allowed=_KEY)
+    check_columns(catalog, table, *(name for name, _ in policy.anonymise))
+    if column is not None:
+        check_columns(catalog, table, column, allowed=_FLAG_OR_TIME)
+        kind = catalog.columns(table)[column]
+        if isinstance(kind, NUMBERS) and not is_flag(column, kind) and policy.unit is None:
+            hint = "use a time or boolean column, or a numeric age column with the same unit"
+            raise ConfigError(f"{table}.{column} is a numeric time without a unit", param="soft_delete", hint=hint)
+        if _is_named(column, _MEANS_OPEN):
+            hint = f"to clear a flag, use anonymise = {{ {column} = false }}"
+            raise ConfigError(f"soft_delete would set {table}.{column} to true", param="soft_delete", hint=hint)
+
+
+def check_row_hold(catalog: Catalog, table: str, hold: RowHold) -> None:
+    """Check a hold that is stored on the row."""
+    check_columns(catalog, table, hold.column, allowed=_FLAG_OR_TIME)
+    check_condition(catalog, table, hold.where)
+    if _is_named(hold.column, _MEANS_START):
+        what = f"{table}.{hold.column} looks like the start of a hold, but holds.column is read as its end"
+        raise ConfigError(what, param="holds", hint=f'use holds = {{ where = "{hold.column} IS NOT NULL" }}')
+
+
+def check_hold_table(catalog: Catalog, table: str, holds: Holds, names: tuple[str, ...], unit: str | None) -> None:
+    """Check a hold table whose ``object`` refers to the columns ``names`` of ``table``."""
+    objects = as_tuple(holds.object)
+    check_columns(catalog, holds.table, *objects)
+    check_holds(catalog.db, holds)
+    if len(objects) != len(names):
+        what = f"cannot tell which columns of {table} are stored in {holds.table} ({', '.join(objects)})"
+        raise ConfigError(what, param="holds", hint="list them in holds.names, in the order of holds.object")
+    check_columns(catalog, table, *names)
+    for option, column, opposite, pattern in (
+        ("released", holds.released, "active", _MEANS_OPEN),
+        ("active", holds.active, "released", _MEANS_ENDED),
+    ):
+        if _is_named(column, pattern):
+            what = f'{option} = "{column}" looks inverted: open holds in {holds.table} would be ignored'
+            raise ConfigError(what, param="holds", hint=f'use {opposite} = "{column}", or select open holds with where')
+    released = Allowed((sa.Boolean, *_TIMES), "a time or boolean column, or test a status with where")
+    check_columns(catalog, holds.table, holds.released, allowed=_FLAG_OR_TIME if unit else released)
+    check_columns(catalog, holds.table, holds.active, allowed=_FLAG)
+    check_condition(catalog, holds.table, holds.where)
+    for object_, name in zip(objects, names, strict=True):
+        kinds = catalog.columns(holds.table)[object_], catalog.columns(table)[name]
+        if isinstance(kinds[0], CITEXT) != isinstance(kinds[1], CITEXT):
+            what = f"{holds.table}.{object_} and {table}.{name} differ in case sensitivity"
+            raise ConfigError(what, param="holds", hint="make both columns citext, or neither")
+    if holds.tenant is not None:
+        check_tenant(catalog, holds.table, holds.tenant)
+
+
+def _is_named(column: str | None, pattern: re.Pattern[str]) -> bool:
+    return column is not None and pattern.fullmatch(column.lower().replace("_", "")) is not None
