@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.holds import spellings
+from redrive.cleanup.identifiers import spellings
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Asked, Rows, key_of, key_text
 from redrive.cleanup.scope import Counts, Key, Place, Scope

@@ -15,6 +15,7 @@ from sqlalchemy import ColumnElement, FromClause, and_, func, or_
 from redrive.cleanup import holds
 from redrive.cleanup.columns import TEXT, any_row, comparable, condition, equal, filtered, parameter, read
 from redrive.cleanup.graph import Graph, Link, Node, Protection, Reference, TenantPath
+from redrive.cleanup.identifiers import folded
 from redrive.cleanup.policy import PERIOD_UNITS, SHORTEST, RowHold, Tenants, last_name
 from redrive.cleanup.times import EARLIEST, before, since, unless
 
@@ -51,7 +52,7 @@ class Conditions:
         for protection in node.protections:
             tests = holds.held(self._graph, node, protection, row, self.tenant_of(row, protection.tenant))
             if protection.same_tenant is not None:
-                tests.append(holds.folded(row.c[protection.same_tenant]).is_distinct_from(holds.folded(self.tenant)))
+                tests.append(folded(row.c[protection.same_tenant]).is_distinct_from(folded(self.tenant)))
             if node.path:
                 tests = [self._any_descendant(node, row, or_(*tests))]
             self.held += tests
@@ -176,7 +177,7 @@ class Conditions:
         cutoff = sa.case((period.is_(None), default), (usable, AS_OF - sa.cast(length, sa.BigInteger())), else_=0)
         earliest = sa.select(func.min(cutoff)).select_from(tenants).correlate_except(tenants)
         # The exact comparison uses the index. The second one runs only if the first finds no row.
-        matches = (equal(name, tenant), holds.folded(name) == holds.folded(tenant))
+        matches = (equal(name, tenant), folded(name) == folded(tenant))
         return func.coalesce(
             *(earliest.where(one).scalar_subquery() for one in matches), default, type_=sa.BigInteger()
         )

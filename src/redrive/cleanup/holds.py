@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
-from uuid import UUID
+from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, and_, func, or_
 
-from redrive.cleanup.columns import TEXT, any_row, comparable, condition, is_typed
+from redrive.cleanup.columns import any_row, comparable, condition
 from redrive.cleanup.graph import Graph, Node, Protection
+from redrive.cleanup.identifiers import folded, may_be_uuid, normalised
 from redrive.cleanup.policy import Holds, RowHold, as_tuple
 from redrive.cleanup.times import has_passed, is_false, is_true, is_unset, unless
-
-_UUID_DIGITS: Final = 32
 
 
 def held(
@@ -98,45 +96,11 @@ def names_row(
     ]
     if textual or not alike:
         numeric = [any(isinstance(kind, sa.Integer) for kind in pair) for pair in kinds]
-        objects, keys = (list(map(_normalised, side, numeric)) for side in zip(*columns, strict=True))
+        objects, keys = (list(map(normalised, side, numeric)) for side in zip(*columns, strict=True))
         listed = sa.tuple_(*keys).in_(sa.select(*objects).where(applies).correlate_except(cases))
-        needed = or_(*(func.length(_digits(key)) == _UUID_DIGITS for key in textual)) if alike else sa.true()
+        needed = or_(*map(may_be_uuid, textual)) if alike else sa.true()
         found.append(sa.case((and_(needed, listed), sa.true()), else_=sa.false()))
     return found
-
-
-def folded(tenant: ColumnElement[Any]) -> ColumnElement[Any]:
-    """Normalise a tenant for comparison across columns that differ in type, case or UUID format."""
-    return func.lower(_normalised(tenant))
-
-
-def spellings(tenant: str) -> list[str]:
-    """Return the names under which a writer may lock a tenant: a UUID can be written in several ways."""
-    try:
-        value = UUID(tenant)
-    except ValueError:
-        return [tenant]
-    return sorted({tenant.lower(), str(value), value.hex, value.urn, f"{{{value}}}"})
-
-
-def _normalised(value: ColumnElement[Any], is_number: bool = False) -> ColumnElement[Any]:
-    if is_number:
-        return func.ltrim(func.trim(_text(value)), "0")
-    return sa.case((func.length(_digits(value)) == _UUID_DIGITS, _digits(value)), else_=_text(value))
-
-
-def _digits(value: ColumnElement[Any]) -> ColumnElement[Any]:
-    """Reduce a UUID in any notation to its hexadecimal digits."""
-    text = func.replace(func.lower(_text(value)), "urn:uuid:", "")
-    return func.translate(text, "-{} ", "") if is_typed(value) else func.trim(func.replace(text, "-", ""), "{} ")
-
-
-def _text(value: ColumnElement[Any]) -> ColumnElement[Any]:
-    text = sa.cast(value, TEXT)
-    if is_typed(value):
-        return text.collate("default")
-    is_binary_uuid = and_(func.typeof(value) == "blob", func.length(value) == _UUID_DIGITS // 2)
-    return sa.case((is_binary_uuid, func.hex(value)), else_=text)
 
 
 def _not_false(where: str | None) -> ColumnElement[bool]:

@@ -15,6 +15,7 @@ import sqlalchemy as sa
 from sqlalchemy import Connection, Engine, event
 from sqlalchemy.pool import QueuePool
 
+from redrive.cleanup import identifiers
 from redrive.cleanup.policy import LOCK_MS, STATEMENT_MS, RetentionPolicy
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import check_installed, statement
@@ -251,6 +252,7 @@ def _sqlite(url: str, *, of_ledger: bool) -> Engine:
         address = f"file:{quote(str(path))}?mode=rw"
         conn = sqlite3.connect(address, uri=True, isolation_level=None, check_same_thread=False)
         conn.execute("PRAGMA foreign_keys = ON")
+        identifiers.register(conn)
         if of_ledger:
             conn.execute("PRAGMA wal_autocheckpoint = 0")  # the ledger's writer checkpoints between writes
         return conn

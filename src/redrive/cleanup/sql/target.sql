@@ -154,7 +154,7 @@ SELECT * FROM json_populate_recordset(CAST(NULL AS redrive_partition), CAST(:row
 -- The lock timeout is below deadlock_timeout, so a batch gives up before PostgreSQL checks for a deadlock. Turning
 -- row_security off makes a statement fail where row-level security would silently hide rows, including holds.
 SELECT set_config('lock_timeout', :lock, true), set_config('statement_timeout', :statement, true),
-    set_config('idle_in_transaction_session_timeout', :idle, true),
+    set_config('idle_in_transaction_session_timeout', :idle, true), set_config('jit', 'off', true),
     set_config('row_security', 'off', true), set_config('timezone', 'UTC', true),
     set_config('datestyle', 'ISO, YMD', true)
 

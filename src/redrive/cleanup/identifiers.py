@@ -1,0 +1,66 @@
+"""Compare keys and tenants by value, across columns that store them in different types or notations."""
+
+from __future__ import annotations
+
+import re
+import sqlite3
+from typing import Any, Final
+from uuid import UUID
+
+import sqlalchemy as sa
+from sqlalchemy import ColumnElement, func
+
+from redrive.cleanup.columns import TEXT, is_typed
+
+_UUID_DIGITS: Final = 32
+_UUID_NOTATION: Final = re.compile(r"urn:uuid:|[-{} ]")
+
+
+def normalised(value: ColumnElement[Any], is_number: bool = False) -> ColumnElement[Any]:
+    """Convert a value to text. A number loses its leading zeros, and a UUID becomes 32 lower-case digits."""
+    if is_number:
+        return func.ltrim(func.trim(_text(value)), "0")
+    if not is_typed(value):
+        return func.redrive_normalised(value)
+    return sa.case((may_be_uuid(value), _digits(value)), else_=_text(value))
+
+
+def may_be_uuid(value: ColumnElement[Any]) -> ColumnElement[bool]:
+    """Test whether a value has the length of a UUID, ignoring its notation."""
+    return func.length(_digits(value) if is_typed(value) else normalised(value)) == _UUID_DIGITS
+
+
+def folded(tenant: ColumnElement[Any]) -> ColumnElement[Any]:
+    """Normalise a tenant and ignore its case, as the guard does."""
+    return func.lower(normalised(tenant))
+
+
+def spellings(tenant: str) -> list[str]:
+    """Return the names under which a writer may lock a tenant: a UUID can be written in several ways."""
+    try:
+        value = UUID(tenant)
+    except ValueError:
+        return [tenant]
+    return sorted({tenant.lower(), str(value), value.hex, value.urn, f"{{{value}}}"})
+
+
+def register(connection: sqlite3.Connection) -> None:
+    """Define :func:`normalised` on a SQLite connection. Written in SQL, it would exceed the parser's nesting limit."""
+    connection.create_function("redrive_normalised", 1, _normalise, deterministic=True)
+
+
+def _normalise(value: object) -> str | None:
+    if value is None:
+        return None
+    if isinstance(value, bytes):
+        value = value.hex() if len(value) * 2 == _UUID_DIGITS else value.decode(errors="replace")
+    digits = _UUID_NOTATION.sub("", str(value).lower())
+    return digits if len(digits) == _UUID_DIGITS else str(value)
+
+
+def _digits(value: ColumnElement[Any]) -> ColumnElement[Any]:
+    return func.translate(func.replace(func.lower(_text(value)), "urn:uuid:", ""), "-{} ", "")
+
+
+def _text(value: ColumnElement[Any]) -> ColumnElement[Any]:
+    return sa.cast(value, TEXT).collate("default") if is_typed(value) else sa.cast(value, TEXT)
