@@ -30,7 +30,7 @@ class Conditions:
     def __init__(self, graph: Graph) -> None:
         self._graph = graph
         self.table = graph.table(graph.root.table)
-        self.tenant: ColumnElement[Any] = sa.null()
+        self.tenant: ColumnElement[Any] = sa.cast(sa.null(), TEXT) if graph.is_postgres else sa.null()
         """The batch's tenant, as a parameter."""
         if graph.tenant is not None:
             self.tenant = parameter(self.tenant_column(), "1tenant")
@@ -50,7 +50,7 @@ class Conditions:
         hides_root = node.path and last_name(node.table) == last_name(self._graph.root.table)
         row = rows.alias() if hides_root else rows
         for protection in node.protections:
-            tests = holds.held(self._graph, node, protection, row, self.tenant_of(row, protection.tenant))
+            tests = holds.held(self._graph, node, protection, row, self.tenant_of(row, protection.tenant, fold=True))
             if protection.same_tenant is not None:
                 tests.append(folded(row.c[protection.same_tenant]).is_distinct_from(folded(self.tenant)))
             if node.path:
@@ -144,12 +144,13 @@ class Conditions:
         tables: list[FromClause] = [self._graph.table(link.parent).alias() for link in path.links]
         return tables, list(map(_joined, path.links, [row, *tables], tables))
 
-    def tenant_of(self, row: FromClause, path: TenantPath | None) -> ColumnElement[Any]:
+    def tenant_of(self, row: FromClause, path: TenantPath | None, *, fold: bool = False) -> ColumnElement[Any]:
         """Return the tenant at the end of a path, or the batch's tenant if there is no path."""
-        if path is None or not path.links:
-            return self.tenant if path is None else row.c[path.column]
-        tables, joins = self._ascend(row, path)
-        return sa.select(tables[-1].c[path.column]).where(*joins).correlate_except(*tables).scalar_subquery()
+        tables, joins = ([], []) if path is None else self._ascend(row, path)
+        tenant = self.tenant if path is None else [row, *tables][-1].c[path.column]
+        if fold:  # folding repeats its argument, so it belongs inside the subquery
+            tenant = folded(tenant)
+        return sa.select(tenant).where(*joins).correlate_except(*tables).scalar_subquery() if tables else tenant
 
     def owned_by(self, tenant: ColumnElement[Any]) -> Test:
         """Test whether the root row belongs to a tenant."""

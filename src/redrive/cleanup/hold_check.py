@@ -79,7 +79,7 @@ def _misses(db: Connection, rows: Rows, holds: Holds, protection: Protection) ->
     cases = open_holds(graph, holds, protection.unit)
     objects = [cases.c[name] for name in as_tuple(holds.object)]
     specific = and_(sa.true(), *(column.is_not(None) for column in objects))
-    applies = applies_to(holds, cases, rows.conditions.tenant_of(own, graph.tenant))
+    applies = applies_to(holds, cases, rows.conditions.tenant_of(own, graph.tenant, fold=True))
 
     def exists(*tests: ColumnElement[bool]) -> bool:
         return bool(db.scalar(sa.select(sa.exists().where(*tests))))

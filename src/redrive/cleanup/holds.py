@@ -19,7 +19,7 @@ def held(
 ) -> list[ColumnElement[bool]]:
     """Return the conditions under which a source holds a row. Any one is sufficient, and none is ever NULL.
 
-    They are kept separate so that PostgreSQL can plan each negation as an anti-join.
+    They are kept separate so that PostgreSQL can plan each negation as an anti-join. ``tenant`` is already folded.
     """
     holds = protection.holds
     if isinstance(holds, RowHold):
@@ -62,8 +62,8 @@ def is_open(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]
 
 
 def applies_to(holds: Holds, cases: sa.FromClause, tenant: ColumnElement[Any]) -> ColumnElement[bool]:
-    """Test whether a hold applies to a tenant. It does if either tenant is NULL."""
-    return sa.true() if holds.tenant is None else unless(folded(cases.c[holds.tenant]) != folded(tenant))
+    """Test whether a hold applies to a folded tenant. It does if either tenant is NULL."""
+    return sa.true() if holds.tenant is None else unless(folded(cases.c[holds.tenant]) != tenant)
 
 
 def names_row(
