@@ -1,4 +1,4 @@
-"""Refusals in the audit: each is there, and no flood of them fills the ledger."""
+"""Audit logging of denied requests, rate limited so that a flood cannot fill the ledger."""
 
 from __future__ import annotations
 
@@ -20,9 +20,10 @@ class _Audited(Protocol):
 
 
 class Refusals:
-    """Those of one face. Of each actor it writes ``most`` entries a minute; the next one counts what is not written.
+    """A thread-safe recorder of denied requests for the API or the console.
 
-    With ``together`` that holds for all actors as one: for what anybody can cause who is not known. Safe from threads.
+    Writes at most ``most`` entries per actor per minute; the next entry reports how many were suppressed. With
+    ``together``, all actors share one limit, which suits unauthenticated requests.
     """
 
     def __init__(self, app: _Audited, most: int = MOST, *, together: bool = False) -> None:
@@ -35,7 +36,7 @@ class Refusals:
         self._lock = threading.Lock()
 
     def tell(self, actor: str, doing: str, why: str) -> int | None:
-        """Put on record that an actor was not allowed something: the entry's number, or None where it is counted."""
+        """Record a denied request. Return the audit entry's number, or None if the entry was suppressed."""
         key, minute = "" if self._together else str(actor), int(time.monotonic() // 60)
         with self._lock:
             if minute != self._minute:

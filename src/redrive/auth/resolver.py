@@ -1,4 +1,4 @@
-"""Who asks over HTTP, by what the application around redrive knows; and whether a page of its own sent the request."""
+"""Authentication through the host application, and the same-origin check for browser requests."""
 
 from __future__ import annotations
 
@@ -10,20 +10,20 @@ from urllib.parse import urlsplit
 from redrive.domain.actor import Actor
 
 ResolveActor = Callable[[Any], "Actor | Awaitable[Actor | None] | None"]
-"""From a Starlette request to who asks; None: nobody. The console and the API take the same one."""
+"""Function that maps a Starlette request to its user, or to None if anonymous. Used by the console and the API."""
 
 
 async def resolved(resolve: ResolveActor, request: object) -> Actor | None:
-    """What a plain or an async function says."""
+    """Call a sync or async resolver and return the request's user."""
     found = resolve(request)
     return await found if inspect.isawaitable(found) else found
 
 
 def from_own_page(headers: Mapping[str, str], public: str | None) -> bool | None:
-    """Whether a browser sent this from a page of the same address; None: nothing says so.
+    """Return whether a browser request is same-origin, or None if the headers do not indicate an origin.
 
-    Browsers say it in Sec-Fetch-Site, but over plain HTTP from another host; then Origin must be the host that is
-    asked, or the ``public`` address where a proxy changes that.
+    Browsers omit Sec-Fetch-Site over plain HTTP to a remote host. In that case Origin must match the Host header, or
+    the ``public`` origin if a proxy rewrites the host.
     """
     site, sent = headers.get("sec-fetch-site"), headers.get("origin")
     if site is not None:

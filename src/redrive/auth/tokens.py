@@ -1,6 +1,6 @@
-"""Who may use the console and the API: bearer tokens, and the sessions that they are exchanged for.
+"""Bearer tokens, sign-in links and sessions for the API and the console.
 
-A secret is told once, to whoever made it; the ledger has its SHA-256 alone, which is enough for 256 random bits.
+A secret is returned only on creation. The ledger stores its SHA-256 hash, which is sufficient for 256 random bits.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from redrive.ledger.times import iso
 from redrive.ledger.tx import Row, Tx
 
 PREFIX: Final = "redrive_"
-"""How a secret begins, so that whoever finds one knows what it opens."""
+"""Prefix that makes a leaked secret recognizable."""
 LASTS: Final = 90 * 24 * HOUR
 SESSION: Final = 12 * HOUR
 LINK: Final = HOUR
@@ -40,9 +40,9 @@ class TokenView(Record):
     actor: str
     role: str
     tenants: tuple[str, ...] | None
-    """Whose work it may see and touch; None: everybody's."""
+    """Tenants that the token may access. None means all tenants."""
     event_types: tuple[str, ...] | None
-    """Event filters: the work of the events that they want, and no other; None: all work."""
+    """Patterns of the event types that the token may access. None means all events and jobs."""
     created_at: int
     created_by: str
     expires_at: int
@@ -51,13 +51,16 @@ class TokenView(Record):
 
     @classmethod
     def from_row(cls, row: Row) -> TokenView:
-        """From the columns of ``token_list``, in their order."""
+        """Build a view from a row of the ``token_list`` query."""
         token_id, actor, role, tenants, event_types, *rest = row
         return cls(token_id, actor, role, _read(tenants), _read(event_types), *rest)
 
 
 class Tokens:
-    """Methods block; from a coroutine use ``to_thread``."""
+    """Manage access tokens and console sessions. Available as ``app.tokens``.
+
+    Methods block. In a coroutine, call them with ``asyncio.to_thread``.
+    """
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -72,10 +75,22 @@ class Tokens:
         lasts_us: int = LASTS,
         actor: str = "library",
     ) -> tuple[str, TokenView]:
-        """A new token, and first its secret, which is never told again. Decisions go on record under ``name``.
+        """Create an access token.
 
-        ``event_types`` are filters, as destinations have them: ``order.**``. A token with some opens no other work.
-        Whoever may make tokens is an admin, and gives no more than that admin has.
+        Args:
+            name: Name under which the token's actions appear in the audit log.
+            role: Role to grant.
+            tenants: Tenants that the token may access. None means all tenants.
+            event_types: Patterns such as ``order.**``. If set, the token cannot access other events or any jobs.
+            lasts_us: Lifetime in microseconds. Defaults to 90 days.
+            actor: User who creates the token.
+
+        Returns:
+            The secret, which cannot be retrieved again, and the token's details.
+
+        Raises:
+            Forbidden: The actor is not an admin, or the token would have wider access than the actor.
+            InvalidInput: ``tenants`` or ``event_types`` is empty, or the lifetime is not positive.
         """
         check_label(name, "name")
         chosen = None if tenants is None else tuple(sorted({check_label(one, "tenant") for one in tenants}))
@@ -97,13 +112,22 @@ class Tokens:
         return self._ledger.transact_sync(operation, "operator")
 
     def list(self) -> Sequence[TokenView]:
-        """Every token there was, newest first."""
+        """List all tokens, including expired and revoked ones, newest first."""
         return self._ledger.read_sync(
             lambda tx: [TokenView.from_row(row) for row in tx.rows(sql("token_list"), (None,))]
         )
 
     def revoke(self, token_id: str, *, reason: str | None = None, actor: str = "library") -> TokenView:
-        """End a token, and every session that began with it, from when this returns. Raises :class:`NotFound`."""
+        """Revoke a token and all of its sessions immediately.
+
+        Args:
+            token_id: Token ID (``tok_...``).
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log. Must be an unrestricted admin.
+
+        Raises:
+            NotFound: The token does not exist.
+        """
         permit(actor, Role.ADMIN, "revoke tokens", None)
 
         def operation(tx: Tx, now: int) -> TokenView:
@@ -118,14 +142,21 @@ class Tokens:
         return self._ledger.transact_sync(operation, "operator")
 
     def link(self, name: str, role: Role) -> str:
-        """The secret of a link that signs ``name`` in, once, within the hour. For whoever has the ledger itself."""
+        """Return the secret for a single-use link that signs in ``name`` with ``role`` and expires in one hour.
+
+        This checks no permissions. Use it only for callers with direct database access.
+        """
         check_label(name, "name")
         return self._ledger.transact_sync(
             lambda tx, now: _insert(tx, now, "link", (name, role, None, None), now + LINK, name)[0], "operator"
         )
 
     def sign_in(self, secret: str) -> str:
-        """A session for a token or a link; the link is used up. Raises :class:`Unauthenticated`, which says why."""
+        """Exchange a token or a single-use link for a session secret, valid for up to 12 hours.
+
+        Raises:
+            Unauthenticated: The secret is unknown, expired, revoked or already used.
+        """
 
         def operation(tx: Tx, now: int) -> str:
             tx.run(sql("token_prune"), (now - SESSION,))
@@ -138,11 +169,11 @@ class Tokens:
             return _insert(tx, now, "session", whose, ends, name, parent)[0]
 
         estimate = self._ledger.estimate()
-        self._ledger.peek_sync(lambda tx: _good(tx, estimate, secret, ("token", "link")))  # a wrong one costs no write
+        self._ledger.peek_sync(lambda tx: _good(tx, estimate, secret, ("token", "link")))  # reject without a write
         return self._ledger.transact_sync(operation, "operator")
 
     def sign_out(self, secret: str) -> None:
-        """End a session. One that is over already stays so."""
+        """End the session with this secret. Does nothing if it has already ended."""
 
         def operation(tx: Tx, now: int) -> None:
             for row in tx.rows(sql("token_find"), (_digest(secret),)):
@@ -152,7 +183,15 @@ class Tokens:
         self._ledger.transact_sync(operation, "operator")
 
     def actor(self, secret: str, *, source: str = "api") -> Actor:
-        """Whoever a session, or with the source ``api`` a token, stands for. Raises :class:`Unauthenticated`."""
+        """Authenticate a secret and return its user.
+
+        Args:
+            secret: Token or session secret.
+            source: ``api`` accepts only tokens. Any other value accepts only sessions.
+
+        Raises:
+            Unauthenticated: The secret is unknown, expired or revoked.
+        """
         now = self._ledger.estimate()
         kinds = ("token",) if source == "api" else ("session",)
         _, _, name, role, *limits, _, _ = self._ledger.peek_sync(lambda tx: _good(tx, now, secret, kinds))
@@ -177,7 +216,7 @@ def _insert(
     actor: str,
     parent: int | None = None,
 ) -> tuple[str, str]:
-    """Its secret and its ID."""
+    """Store a new token, link or session and return (secret, ID)."""
     secret, token_id = PREFIX + secrets.token_urlsafe(32), to_text("tok", secrets.token_bytes(16))
     name, role, *limits = whose
     tenants, event_types = (None if limit is None else json.dumps(limit) for limit in limits)
@@ -187,7 +226,7 @@ def _insert(
 
 
 def _good(tx: Tx, now: int, secret: str, kinds: Sequence[str]) -> Any:
-    """The row of a secret that opens something now."""
+    """Return the row for a currently valid secret, or raise :class:`Unauthenticated`."""
     rows = tx.rows(sql("token_find"), (_digest(secret),))
     if not rows or rows[0][1] not in kinds:
         raise Unauthenticated("nobody has this token", param="token", hint="make one: redrive token create")

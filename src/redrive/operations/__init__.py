@@ -1,1 +1,1 @@
-"""What an operator asks and decides: single deliveries, pauses, limits, and the names of these."""
+"""Operator queries and actions: deliveries, pauses, limits, timelines and the audit log."""

@@ -1,4 +1,4 @@
-"""The audit trail as operators use it: who changed what, from what to what, why, and from where."""
+"""Searching, exporting and verifying the audit log."""
 
 from __future__ import annotations
 
@@ -29,13 +29,16 @@ _PAGE: Final = 500
 _LOOKED: Final = 10_000
 AUDITED: Final = tuple(each.name for each in fields(AuditEntry))
 _FORMULAS: Final = tuple("=+-@\uff1d\uff0b\uff0d\uff20")
-"""What a spreadsheet takes for the beginning of a formula, in full width too."""
+"""Characters that start a spreadsheet formula, including their full-width forms."""
 _INNER: Final = re.compile(rf"[;|\t\r\n][\s\"']*(?=[{re.escape(''.join(_FORMULAS))}])")
-"""Where a formula would begin in a spreadsheet that separates cells by semicolons or tabs."""
+"""Matches the start of a formula inside a value, for spreadsheets that split cells on semicolons or tabs."""
 
 
 class Audit:
-    """Methods block; from a coroutine use ``to_thread``."""
+    """Search, export and verify the audit log. Available as ``app.audit``.
+
+    Methods block. In a coroutine, call them with ``asyncio.to_thread``.
+    """
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -48,8 +51,15 @@ class Audit:
         limit: int = 50,
         actor: str = "library",
     ) -> Page[Change]:
-        """What was changed, newest first; ``Page.next`` is the cursor of the page after. Entries are everybody's: for
-        an ``actor`` with tenants ask only of a target that is theirs.
+        """Return a page of audit entries, newest first.
+
+        Entries are not filtered by tenant. For a tenant-restricted user, filter by a target that the user may access.
+
+        Args:
+            filters: Conditions to match. None matches all entries.
+            after: ``Page.next`` of the previous page.
+            limit: Maximum number of entries to return.
+            actor: User whose tenants determine which destination names are shown.
         """
 
         def query(tx: Tx) -> Page[Change]:
@@ -60,14 +70,14 @@ class Audit:
         return self._ledger.read_sync(query)
 
     def lately(self, since: int) -> tuple[Count, int]:
-        """How much was changed since a time in microseconds UTC, and by how many people."""
+        """Return the number of changes and of distinct actors since a Unix time in microseconds."""
         changes, people, looked, oldest = self._ledger.read_sync(
             lambda tx: tx.rows(sql("audit_lately"), (since, REFUSED, ENGINE, _LOOKED))
         )[0]
         return Count(changes, more=looked == _LOOKED and oldest >= since), people
 
     def export(self, filters: AuditFilter | None = None) -> Iterator[AuditEntry]:
-        """Entries as they are stored, oldest first, read as they are taken. :func:`csv_lines` makes CSV of them."""
+        """Stream the raw entries that match ``filters``, oldest first. Use :func:`csv_lines` to format them as CSV."""
         chosen, last = filters or AuditFilter(), 0
 
         def page(tx: Tx) -> Sequence[AuditEntry]:
@@ -78,7 +88,13 @@ class Audit:
             last = found[-1].entry
 
     def refuse(self, actor: str, doing: str, why: str) -> int:
-        """Put on record that an actor was not allowed something; returns the entry's number."""
+        """Record a denied request and return the audit entry's number.
+
+        Args:
+            actor: User who was denied.
+            doing: Action attempted.
+            why: Reason for the denial.
+        """
 
         def operation(tx: Tx, now: int) -> int:
             append_audit(tx, now, actor, REFUSED, doing, None, None, why)
@@ -88,27 +104,35 @@ class Audit:
         return self._ledger.transact_sync(operation, "operator")
 
     def checkpoint(self) -> Checkpoint:
-        """Where the chain ends now. ``str()`` of it is one line, to be kept where no writer of the ledger can write."""
+        """Return the current head of the audit log's hash chain.
+
+        ``str(checkpoint)`` is one line. Store it where users with write access to the ledger cannot change it.
+        """
         return checkpoint(self._ledger)
 
     def verify(
         self, checkpoints: str | Iterable[Checkpoint] = (), progress: Callable[[int, int], None] | None = None
     ) -> ChainReport:
-        """Walk the whole chain: say the first entry that is wrong, and how. Safe while workers run.
+        """Verify the audit log's hash chain and report the first invalid entry. Safe while workers run.
 
-        ``checkpoints``, also as text with one on each line, show in addition whether its end was cut off or all of it
-        written anew. Raises :class:`~redrive.errors.InvalidInput` for text that is none, and
-        :class:`~redrive.errors.EnvironmentMismatch` for one of another environment.
+        Args:
+            checkpoints: Saved checkpoints, as objects or as text with one per line. They also detect a log that was
+                truncated or completely rewritten.
+            progress: Called with the number of entries checked and the total.
+
+        Raises:
+            InvalidInput: The text is not a valid checkpoint.
+            EnvironmentMismatch: A checkpoint belongs to another environment.
         """
         kept = read_checkpoints(checkpoints) if isinstance(checkpoints, str) else checkpoints
         return examine(self._ledger, kept, progress)
 
 
 def csv_lines(records: Iterable[Record], names: Sequence[str] = AUDITED) -> Iterator[str]:
-    """Records as CSV, the head with the ``names`` of their fields first; audit entries, if nothing else is said.
+    """Yield CSV lines for spreadsheets, starting with a header of ``names`` (by default, the audit entry fields).
 
-    It is for spreadsheets. Those take text for UTF-8 where it begins with a byte-order mark, and what they would take
-    for a formula gets a ``'`` before it.
+    The output starts with a byte-order mark so that spreadsheets read it as UTF-8. Values that look like formulas are
+    prefixed with ``'``.
     """
     buffer = io.StringIO()
     write = csv.writer(buffer).writerow

@@ -1,4 +1,4 @@
-"""What an audit entry says, in words: what somebody did, and what it was before and after."""
+"""Human-readable descriptions of audit entries."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from redrive.ledger.records import Record, span
 from redrive.ledger.tables.audit import AuditEntry
 
 REFUSED: Final = "access.refused"
-"""The action of an entry about what somebody was not allowed; its target is what that was."""
+"""Audit action for a denied request. The entry's target is the attempted action."""
 _DID: Final = {
     REFUSED: "was refused: {}",
     "destination.add": "added {}",
@@ -30,38 +30,38 @@ _DID: Final = {
     "recovery.rules": "changed which plans a second person has to approve",
     "clock.repaired": "set the ledger's clock back",
 }
-"""Of other actions the last part is the verb, as in ``delivery.held``; ``redrive.start`` is as the command is typed."""
+"""Description templates by action. Other actions use their last segment as the verb, as in ``delivery.held``."""
 _TIMES: Final = frozenset({"max_age", "base", "cap", "floor", "retry_after_cap", "duration_us"})
-"""Facts that are microseconds."""
+"""Fields whose values are durations in microseconds."""
 _LONGEST: Final = 300
 _INSTANT: Final = re.compile(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d)\.\d{6}Z")
 
 
 @dataclass(frozen=True, slots=True)
 class Change(Record):
-    """An audit entry as people read it."""
+    """An audit entry with a human-readable description."""
 
     entry: AuditEntry
     did: str
-    """``paused destination accounting``."""
+    """Summary of the action, such as ``paused destination accounting``."""
     change: str
-    """``max_attempts 5 → 8``; empty where the entry tells no more."""
+    """Changed values, such as ``max_attempts 5 → 8``. Empty if the entry has no details."""
 
     @classmethod
     def of(cls, entry: AuditEntry, names: Mapping[str, str]) -> Self:
-        """``names`` are destination IDs to names."""
+        """Describe an audit entry. ``names`` maps destination IDs to display names."""
         before, after = read(entry.before), read(entry.after)
         change = _INSTANT.sub(r"\1 \2Z", _changed(entry.action, before, after))
         return cls(entry, _did(entry, names, before, after), _shortened(change))
 
     def as_dict(self) -> dict[str, Any]:
-        """The entry as JSON takes it, with ``before`` and ``after`` as what they hold, and the words."""
+        """Return a JSON-serializable dict of the entry and its description, with ``before`` and ``after`` decoded."""
         values = {"before": read(self.entry.before), "after": read(self.entry.after)}
         return {**self.entry.as_dict(), **values, "did": self.did, "change": self.change}
 
 
 def read(text: str | None) -> Any:
-    """What ``before`` or ``after`` holds: a JSON value, or a word."""
+    """Decode an entry's ``before`` or ``after`` as JSON, falling back to the plain text."""
     try:
         return None if text is None else json.loads(text)
     except ValueError:
@@ -110,7 +110,7 @@ def _differing(before: Any, after: dict[str, Any]) -> list[str]:
 
 
 def _flat(facts: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
-    """With what is nested one level deeper beside the rest."""
+    """Yield key-value pairs, flattening one level of nested dicts."""
     for name, value in facts.items():
         yield from value.items() if isinstance(value, dict) else [(name, value)]
 

@@ -1,4 +1,4 @@
-"""One timeline for what is more than a delivery: an event, a destination, a redrive."""
+"""Timelines of events, destinations and replays."""
 
 from __future__ import annotations
 
@@ -22,22 +22,29 @@ from redrive.ledger.tx import Tx
 from redrive.operations.audit_descriptions import Change
 
 MOST: Final = 500
-"""Decisions that a timeline has, the newest; and deliveries of one event."""
+"""Maximum number of audit entries (the newest) and of deliveries in a timeline."""
 
 
 LATELY: Final = 100
-"""Dead letters and redrives of a destination, the latest."""
+"""Maximum number of recent dead letters and replays in a destination's timeline."""
 _ENDED: Final = {"delivered": "was delivered", "failed": "failed again", "skipped": "was skipped"}
 
 
 class History:
-    """Oldest first, from one snapshot. Methods block; from a coroutine use ``to_thread``."""
+    """Timelines of events, destinations and replays, each read from one snapshot and sorted oldest first.
+
+    Methods block. In a coroutine, call them with ``asyncio.to_thread``.
+    """
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
     def event(self, event_id: str) -> Sequence[TimelineEntry]:
-        """Everything that happened to an event's deliveries; ``facts`` say to which. Raises :class:`NotFound`."""
+        """Return the combined timeline of an event's deliveries. Each entry's ``facts`` identify the delivery.
+
+        Raises:
+            NotFound: The event does not exist.
+        """
         raw = from_text("evt", event_id.strip())
 
         def query(tx: Tx) -> list[TimelineEntry]:
@@ -57,7 +64,7 @@ class History:
         return self._ledger.read_sync(query)
 
     def destination(self, destination_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
-        """What was decided about a destination, and what its breaker and its own answers did to it."""
+        """Return a destination's audit entries, circuit breaker changes and throttling caused by its responses."""
 
         def query(tx: Tx) -> list[TimelineEntry]:
             gate = Gate(GateKind.DESTINATION, destination_id)
@@ -70,7 +77,7 @@ class History:
         return self._ledger.read_sync(query)
 
     def deaths(self, destination_id: str) -> Sequence[TimelineEntry]:
-        """The latest deliveries that died on the way to a destination, and the redrives that brought some back."""
+        """Return a timeline of a destination's recent dead letters and replays."""
 
         def query(tx: Tx) -> list[TimelineEntry]:
             found, views = list(_died(tx, destination_id)), redrives.listed(tx, limit=LATELY)
@@ -85,7 +92,11 @@ class History:
         return self._ledger.read_sync(query)
 
     def redrive(self, redrive_id: str) -> Sequence[TimelineEntry]:
-        """A redrive's plan, approval, release and halts, and how its deliveries ended. Raises :class:`NotFound`."""
+        """Return a replay's timeline: planning, approval, start, halts and delivery outcomes.
+
+        Raises:
+            NotFound: The replay does not exist.
+        """
 
         def query(tx: Tx) -> list[TimelineEntry]:
             view = redrives.found(tx, redrive_id)
@@ -104,7 +115,7 @@ class History:
 
 
 def _decided(tx: Tx, target: str, actor: str = "library") -> Iterator[TimelineEntry]:
-    """What the audit says of a target, oldest first."""
+    """Yield a target's audit entries, oldest first."""
     called = names.labels(tx, tenants_of(actor))
     for entry in reversed(search.search_audit(tx, AuditFilter(target=target), None, MOST).items):
         change = Change.of(entry, called)
@@ -115,7 +126,7 @@ def _decided(tx: Tx, target: str, actor: str = "library") -> Iterator[TimelineEn
 
 
 def _died(tx: Tx, destination_id: str) -> Iterator[TimelineEntry]:
-    """The latest dead letters of a destination, whatever became of them; and whether there were more."""
+    """Yield a destination's latest dead letters in any state, with a notice if the list is truncated."""
     page = search.search_dead(tx, DeadFilter(destination=destination_id, state=None), None, LATELY)
     if page.next is not None:
         text = f"of dead letters, the latest {LATELY} are told here: redrive dead list --destination {destination_id}"

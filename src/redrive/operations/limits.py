@@ -1,4 +1,4 @@
-"""Limits, set and cleared while workers run."""
+"""Changing rate, concurrency and queue depth limits while workers run."""
 
 from __future__ import annotations
 
@@ -22,11 +22,13 @@ __all__ = ["GateView", "Limits"]
 
 
 class Limits:
-    """What gates permit. Every change is on the audit trail, and holds for the whole fleet once the call returns.
+    """Manage limits at runtime. Available as ``app.limits``.
 
-    ``configured`` are the application's own limits; they hold again where an operator clears another. A destination is
-    named there by its ID, by the name that webhook destinations have (all of that name, each by itself, in whatever
-    tenant) or, where none has it, as handlers call their own. Methods block.
+    Each change is recorded in the audit log and applies to all workers once the call returns. Methods block.
+
+    ``configured`` holds the application's limits, which apply unless an operator overrides them. It identifies
+    destinations by ID or name. A name applies separately to each webhook destination with that name in any tenant or,
+    if there is none, to the job destination with that name.
     """
 
     def __init__(self, ledger: Ledger, configured: Mapping[Gate, Limit] | None = None) -> None:
@@ -34,7 +36,7 @@ class Limits:
         self._configured = dict(configured or {})
 
     def list(self) -> list[GateView]:
-        """Every gate with something in force: a limit, a block, a pause, or a breaker that is not closed."""
+        """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed."""
         found = self._ledger.read_sync(lambda tx: gates.every(tx, self._ledger.estimate()))
         return [view for view in found if view.in_force]
 
@@ -47,13 +49,21 @@ class Limits:
         seen: Limit | None = None,
         **changes: Any,
     ) -> GateView:
-        """Change what a gate permits: the given fields of :class:`~redrive.domain.gates.Limit`, and no other.
+        """Update a scope's limit and return the scope's new state.
 
-        None takes one away, and the last one as :meth:`clear` does; a rate may be text, as ``10/s``, and without a
-        burst it has its own default one. Another rate or burst begins with a full bucket.
+        Changing the rate or burst refills the token bucket. A rate given without a burst uses its default burst.
 
-        ``seen`` is the limit that the change was made for: :class:`~redrive.errors.Conflict` if it is another by now.
-        Raises :class:`~redrive.errors.InvalidInput` for a limit that the gate cannot have, and where nothing is given.
+        Args:
+            gate: Scope to limit, such as a destination or tenant.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            seen: Expected current limit, to detect a concurrent change.
+            **changes: Fields of :class:`~redrive.domain.gates.Limit` to change. ``rate`` may be a string such as
+                ``10/s``. None removes a field; removing the last one is the same as :meth:`clear`.
+
+        Raises:
+            Conflict: The current limit differs from ``seen``.
+            InvalidInput: No field was given, or the limit is not valid for this scope.
         """
         _check(gate, actor)
         if reason is not None:
@@ -66,7 +76,7 @@ class Limits:
             changes["rate"] = Rate.parse(changes["rate"])
 
         def operation(tx: Tx, now: int) -> GateView:
-            tx.rows(sql("gates_lock"))  # before it is read: what another operator sets meanwhile stays
+            tx.rows(sql("gates_lock"))  # lock before reading, so that a concurrent change is not lost
             before = current = gates.limit_at(tx, gate)
             _check_seen(gate, seen, before)
             if "rate" in changes:
@@ -83,11 +93,17 @@ class Limits:
     def clear(
         self, gate: Gate, *, reason: str | None = None, actor: str = "library", seen: Limit | None = None
     ) -> None:
-        """Take an operator's limit away; what the application's configuration permits there holds again.
+        """Remove a limit set by an operator and restore the configured limit, if any.
 
-        ``seen`` is as for :meth:`set`.
-        Raises :class:`~redrive.errors.NotFound` where there is none, and :class:`~redrive.errors.Conflict` for a limit
-        that is the configuration's own.
+        Args:
+            gate: Scope whose limit to remove.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            seen: Expected current limit, to detect a concurrent change.
+
+        Raises:
+            NotFound: The scope has no limit.
+            Conflict: The limit comes from the configuration or differs from ``seen``.
         """
         _check(gate, actor)
         if reason is not None:
@@ -102,9 +118,15 @@ class Limits:
         self._ledger.transact_sync(operation)
 
     def unblock(self, gate: Gate, *, reason: str, actor: str = "library") -> None:
-        """Let a gate go that a destination's answers have blocked, or whose breaker they have opened.
+        """Lift a block caused by a destination's responses, and close its circuit breaker.
 
-        Raises :class:`~redrive.errors.NotFound` where neither is so.
+        Args:
+            gate: Scope to unblock.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+
+        Raises:
+            NotFound: The scope is not blocked and has no open circuit breaker.
         """
         _check(gate, actor)
         check_reason(reason)
@@ -116,11 +138,11 @@ class Limits:
         self._ledger.transact_sync(operation)
 
     def apply(self, *, actor: str = "configuration") -> None:
-        """Make the configured limits hold where no operator has set others. Workers do it when they start."""
+        """Apply the configured limits, keeping operator overrides. Workers call this at startup."""
         self._ledger.transact_sync(lambda tx, now: gates.apply_configured(tx, now, self._by_id(tx), actor=actor))
 
     def _by_id(self, tx: Tx) -> dict[Gate, Limit]:
-        """The configured limits, of webhook destinations by their IDs: what is said of an ID goes before a name."""
+        """Resolve destination names in the configured limits to IDs. A limit set by ID overrides one set by name."""
         if not any(gate.kind is GateKind.DESTINATION for gate in self._configured):
             return self._configured
         named: dict[str, list[str]] = {}

@@ -1,4 +1,4 @@
-"""From the names that operators give to the gates that they mean, and back."""
+"""Conversion between the names that operators type and limit scopes."""
 
 from __future__ import annotations
 
@@ -19,30 +19,35 @@ from redrive.ledger.tx import Tx
 
 @dataclass(frozen=True, slots=True)
 class Meant:
-    """What a name may mean."""
+    """The scopes that a name resolves to."""
 
     gates: tuple[Gate, ...]
-    """The first is the one that is meant. Something may stand at the second too, stored under the bare name."""
+    """The best match, optionally followed by a scope stored under the literal name."""
     seen: tuple[bool, ...]
-    """Of each gate whether anything is known of what it stands over."""
+    """For each scope, whether the ledger has any record of it."""
     near: str | None
-    """Where nothing is known of any: a known name that is nearly this one."""
+    """A similar known name to suggest if no scope is known."""
     other: bool
-    """Whether a registered destination and one that handlers call their own have this name."""
+    """Whether a webhook destination and a job destination share this name."""
 
 
 class Naming:
-    """Methods block; from a coroutine use ``to_thread``."""
+    """Resolve and display scope names. Methods block; in a coroutine, call them with ``asyncio.to_thread``."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
     def meant(self, gate: Gate, *, tenant: str | None = None, as_is: bool = False) -> Meant:
-        """What a gate as somebody names it may mean; ``tenant`` says whose destination.
+        """Resolve a scope name entered by a user.
 
-        ``as_is``: what handlers call a destination of their own, and no registered one. Raises
-        :class:`~redrive.errors.InvalidInput` for a destination's name that several tenants have, and
-        :class:`~redrive.errors.NotFound` for one that ``tenant`` does not have.
+        Args:
+            gate: Scope with the name as entered.
+            tenant: Tenant that owns the destination.
+            as_is: Treat the name as a job destination, without looking up webhook destinations.
+
+        Raises:
+            InvalidInput: Several tenants have a destination with this name.
+            NotFound: ``tenant`` has no destination with this name.
         """
 
         def query(tx: Tx) -> Meant:
@@ -57,16 +62,16 @@ class Naming:
         return self._ledger.read_sync(query)
 
     def unknown(self, filters: DeadFilter | DeliveryFilter) -> NotFound | None:
-        """For a search that found nothing: a name in it that nothing is known by, and which may have been meant."""
+        """Return an error, with a suggestion, if the filters contain an unknown name. Use after an empty search."""
         wanted = {name: getattr(filters, name) for name in ("destination", "handler", "tenant")}
         return self._ledger.read_sync(lambda tx: names.unknown(tx, **wanted))
 
     def labels(self) -> dict[str, str]:
-        """Names of destination gates as people tell them apart: ``acme``, or ``acme of tenant one``."""
+        """Map destination IDs to unique display names, such as ``acme`` or ``acme of tenant one``."""
         return self._ledger.read_sync(names.labels)
 
     def destinations(self, actor: str = "library") -> dict[str, tuple[str, str]]:
-        """``dst_`` IDs to tenant and name, of those that work may go to which an actor may see."""
+        """Map destination IDs to (tenant, name) for destinations within the actor's tenants and event types."""
         rows, wanted = self._ledger.read_sync(lambda tx: (registry.listed(tx, None), _wanted(tx, actor)))
         own = tenants_of(actor)
         return {
@@ -77,11 +82,11 @@ class Naming:
 
 
 def _wanted(tx: Tx, actor: str) -> Callable[[str], bool]:
-    """Whether a destination subscribes to anything that is of the actor's event types."""
+    """Return a function that tests whether a destination subscribes to any of the actor's event types."""
     if not isinstance(actor, Actor) or actor.event_types is None:
         return lambda destination: True
     own = [EventFilter.parse(text) for text in actor.event_types]
     known: dict[str, bool] = {}
     for destination, text in tx.rows(sql("subscriptions")):
         known[destination] = known.get(destination, False) or any(map(EventFilter.parse(text).overlaps, own))
-    return lambda destination: known.get(destination, True)  # one without subscriptions takes every event
+    return lambda destination: known.get(destination, True)  # no subscriptions means all events

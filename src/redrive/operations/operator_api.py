@@ -1,4 +1,4 @@
-"""What an operator asks of the ledger, and the decisions an operator takes on single deliveries."""
+"""Operator queries on the ledger and actions on individual deliveries."""
 
 from __future__ import annotations
 
@@ -39,11 +39,14 @@ PAGE = 50
 MAX_PAGE = 1000
 _HANDLERS = 20
 _NAMED = 20_000
-"""Identities that one name may stand for: a job's key is looked for with each handler, of each tenant."""
+"""Maximum number of candidate IDs per key lookup. A job key has one candidate per handler and tenant."""
 
 
 class Operations:
-    """Reads never block work, and work never blocks reads. Methods block; from a coroutine use ``to_thread``."""
+    """Inspect and manage deliveries and the ledger. Queries and workers never block each other.
+
+    Methods block. In a coroutine, call them with ``asyncio.to_thread``.
+    """
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -51,7 +54,13 @@ class Operations:
     def search(
         self, filters: DeliveryFilter | None = None, *, after: str | None = None, limit: int = PAGE
     ) -> Page[DeliveryView]:
-        """Deliveries, newest first; ``Page.next`` is the cursor of the page after."""
+        """Return a page of deliveries, newest first.
+
+        Args:
+            filters: Conditions to match. None matches all deliveries.
+            after: ``Page.next`` of the previous page.
+            limit: Page size, from 1 to 1,000.
+        """
         from redrive.ledger.queries import search
         from redrive.ledger.queries.filters import DeliveryFilter
 
@@ -59,7 +68,15 @@ class Operations:
         return self._ledger.read_sync(lambda tx: search.search_deliveries(tx, chosen, begins, _bounded(limit)))
 
     def show(self, delivery_id: str, *, actor: str = "library") -> DeliveryView:
-        """One delivery as it stands. Raises :class:`NotFound`, in the same words for one of others' work."""
+        """Return a delivery's current state.
+
+        Args:
+            delivery_id: Delivery ID (``dlv_...``).
+            actor: User whose permissions apply.
+
+        Raises:
+            NotFound: The delivery does not exist, or the actor may not access it. The error is the same for both.
+        """
         try:
             view = self._ledger.read_sync(lambda tx: timelines.show(tx, timelines.find(tx, delivery_id)))
         except NotFound:
@@ -71,15 +88,15 @@ class Operations:
         return view
 
     def cursor(self, following: str | None) -> str | None:
-        """``Page.next`` as the API and the console give it: with a mark that nobody can tell who was not given it.
+        """Append an unguessable tag to ``Page.next`` for use in the API and the console.
 
-        So who may see some of the work only goes on where a list was, though retention has taken what that ended with,
-        and nothing says any more whose it was.
+        The tag proves that the server issued the cursor. A restricted user can therefore keep paging even after ledger
+        retention has deleted the page's last delivery and the record of its tenant.
         """
         return None if following is None else f"{following}.{self._mark(following)}"
 
     def begins(self, after: str | None) -> str | None:
-        """The ``Page.next`` that a :meth:`cursor` was made of. Raises :class:`InvalidInput` for anything else."""
+        """Return the ``Page.next`` inside a :meth:`cursor`. Raises :class:`InvalidInput` if the tag is invalid."""
         if after is None:
             return None
         place, _, mark = after.rpartition(".")
@@ -89,17 +106,20 @@ class Operations:
         raise InvalidInput("not a cursor of this search", param="after", hint="pass what the last page gave as next")
 
     def _mark(self, place: str) -> str:
-        """Empty for a delivery that was never there."""
+        """Return the tag for a cursor, or an empty string if its delivery never existed."""
         raw = from_text("dlv", place.partition(".")[0])
         rows = self._ledger.read_sync(lambda tx: tx.rows(sql("identity_seen"), (raw,)))
         return hashlib.sha256(raw + bytes(rows[0][0]) + str(rows[0][1]).encode()).hexdigest()[:16] if rows else ""
 
     def named(self, text: str, tenants: Collection[str] | None = None) -> Sequence[DeliveryView]:
-        """Deliveries of these tenants, or of all, by what their producer calls them: an event's ID, as printed too, or
-        a job's key.
+        """Find deliveries by idempotency key or event ID.
 
-        They are found by their identities, at any size of the ledger: jobs of the first 1,000 tenants at least, and of
-        the handlers that the newest workers and deliveries have.
+        The lookup derives candidate IDs, so it is fast on a ledger of any size. For jobs, it covers at least the first
+        1,000 tenants and the handlers of the newest workers and deliveries.
+
+        Args:
+            text: A job's key, the ID that an event was published with, or an ``evt_`` ID.
+            tenants: Tenants to search. None searches all tenants.
         """
         keys = [text, *look_alikes(text)]
 
@@ -122,7 +142,7 @@ class Operations:
         return self._ledger.read_sync(query)
 
     def policy(self, delivery_id: str) -> Policy:
-        """The policy that a delivery was accepted, or brought back, under."""
+        """Return the retry policy with which a delivery was enqueued or replayed."""
 
         def query(tx: Tx) -> Policy:
             view = timelines.show(tx, timelines.find(tx, delivery_id))
@@ -131,13 +151,15 @@ class Operations:
         return self._ledger.read_sync(query)
 
     def attempts(self, delivery_id: str) -> Sequence[AttemptView]:
-        """Every attempt of a delivery, in order."""
+        """Return all attempts of a delivery, oldest first."""
         return self._ledger.read_sync(lambda tx: timelines.attempts(tx, timelines.find(tx, delivery_id)))
 
     def timeline(self, delivery_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
-        """Everything the ledger knows about one delivery, in order of time.
+        """Return a delivery's full history, oldest first.
 
-        Numbers that count up over everybody's work are only for an actor who may see all of it.
+        Args:
+            delivery_id: Delivery ID.
+            actor: Requesting user. Ledger-wide sequence numbers are hidden from restricted users.
         """
         counted = sees_all(actor)
         return self._ledger.read_sync(
@@ -145,7 +167,7 @@ class Operations:
         )
 
     def flagged(self, delivery_ids: Iterable[str]) -> list[str]:
-        """The ceilings that these deliveries were accepted over, by their gates: ``tenant acme``."""
+        """Return the scopes, such as ``tenant acme``, whose queue depth limit these deliveries exceeded on enqueue."""
 
         ids = list(delivery_ids)  # a lost connection makes the query run again
 
@@ -156,18 +178,18 @@ class Operations:
         return self._ledger.read_sync(query)
 
     def payload(self, delivery_id: str) -> tuple[str, bytes]:
-        """Content type and bytes of a delivery's payload: only where a person asks for exactly this."""
+        """Return a delivery's payload as (content type, bytes). Show it only when a user explicitly requests it."""
 
         def query(tx: Tx) -> tuple[str, bytes]:
             seq = timelines.find(tx, delivery_id)
-            timelines.show(tx, seq)  # raises where only the identity is kept
+            timelines.show(tx, seq)  # raises if ledger retention has deleted the delivery
             content_type, body = tx.rows(sql("payload"), (seq,))[0]
             return content_type, body
 
         return self._ledger.read_sync(query)
 
     def payload_size(self, delivery_id: str) -> int | None:
-        """How many bytes a delivery's payload has; None: it is no longer on the ledger."""
+        """Return the size of a delivery's payload in bytes, or None if it has been deleted."""
 
         def query(tx: Tx) -> int | None:
             rows = tx.rows(sql("payload_size"), (timelines.find(tx, delivery_id),))
@@ -176,9 +198,12 @@ class Operations:
         return self._ledger.read_sync(query)
 
     def look_alike(self, key: Key, identities: Callable[[Key], bytes], *, event: bool = False) -> Key | None:
-        """A key that is on the ledger and looks like this one, which is not: 666 where this is the text "666".
+        """Find an existing key that differs from an unknown ``key`` only in type, such as 666 for ``"666"``.
 
-        ``identities`` derives the ID of the delivery, or of the ``event``, that a key names.
+        Args:
+            key: Key to look up.
+            identities: Function that derives the delivery or event ID from a key.
+            event: Search events instead of jobs.
         """
         statement = sql("event_find" if event else "identity_find")
 
@@ -190,15 +215,26 @@ class Operations:
         return self._ledger.read_sync(query)
 
     def event_payload(self, tenant: str, key: Key) -> tuple[str, bytes] | None:
-        """Content type and bytes of the event that a tenant published under ``key``; None where there is none."""
+        """Return (content type, bytes) of the event that ``tenant`` published with ``key``, or None if not found."""
         rows = self._ledger.read_sync(lambda tx: tx.rows(sql("event_payload"), (event_id(tenant, key),)))
         return (rows[0][0], bytes(rows[0][1])) if rows else None
 
     def cancel(self, delivery_id: str, *, reason: str, actor: str = "library") -> bool:
-        """Cancel a delivery. True: it is cancelled. False: it is being attempted; the request is recorded.
+        """Cancel a delivery.
 
-        A requested cancellation takes effect when the attempt ends, unless that attempt succeeds: ``delivered`` wins.
-        Raises :class:`Conflict` for a delivery that has already ended, and :class:`NotFound`.
+        If an attempt is running, the delivery is cancelled when the attempt ends, unless the attempt succeeds.
+
+        Args:
+            delivery_id: Delivery ID.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+
+        Returns:
+            True if the delivery is cancelled, or False if cancellation is pending on a running attempt.
+
+        Raises:
+            Conflict: The delivery has already ended.
+            NotFound: The delivery does not exist.
         """
         check_reason(reason)
         check_label(actor, "actor")
@@ -229,7 +265,7 @@ class Operations:
                 append_audit(tx, now, actor, "delivery.cancel_requested", target, reason, "leased", None)
                 return False
             if disposition == Disposition.LEASED:
-                return False  # asked for before
+                return False  # cancellation was already requested
             raise Conflict(
                 f"delivery {delivery_id} has already ended as {Disposition(disposition).label}",
                 param="id",
@@ -240,14 +276,14 @@ class Operations:
 
     @property
     def pausing(self) -> Pausing:
-        """Pauses, and holds of single deliveries."""
+        """The interface for pausing scopes and holding individual deliveries."""
         from redrive.operations.pausing import Pausing
 
         return Pausing(self._ledger)
 
     @property
     def naming(self) -> Naming:
-        """What operators call gates."""
+        """The interface for resolving scope names."""
         from redrive.operations.naming import Naming
 
         return Naming(self._ledger)
@@ -255,7 +291,13 @@ class Operations:
     def dead(
         self, filters: DeadFilter | None = None, *, after: str | None = None, limit: int = PAGE
     ) -> Page[DeadLetterView]:
-        """Open dead letters, newest first."""
+        """Return a page of dead letters, newest first.
+
+        Args:
+            filters: Conditions to match. None matches all open dead letters.
+            after: ``Page.next`` of the previous page.
+            limit: Page size, from 1 to 1,000.
+        """
         from redrive.ledger.queries import search
         from redrive.ledger.queries.filters import DeadFilter
 
@@ -263,7 +305,7 @@ class Operations:
         return self._ledger.read_sync(lambda tx: search.search_dead(tx, chosen, begins, _bounded(limit)))
 
     def dead_counts(self, filters: DeadFilter | None = None) -> Sequence[DeadCount]:
-        """Open dead letters counted by destination x cause x category, by the same predicate as the list."""
+        """Count the dead letters that :meth:`dead` would list, grouped by destination, cause and category."""
         from redrive.ledger.queries import search
         from redrive.ledger.queries.filters import DeadFilter
 
@@ -271,35 +313,35 @@ class Operations:
         return self._ledger.read_sync(lambda tx: search.count_dead(tx, chosen))
 
     def destination_names(self) -> dict[str, str]:
-        """``dst_`` IDs to names, for people."""
+        """Map destination IDs to names."""
         rows = self._ledger.read_sync(lambda tx: registry.listed(tx, None))
         return {row.destination_id: row.name for row in rows}
 
     def status(self) -> StatusView:
-        """What the ledger holds, what is due, and what is in the way."""
+        """Return a summary of the ledger: delivery counts, due work and anything that blocks it."""
         from redrive.ledger.stats.status import status
 
         now = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: status(tx, now))
 
     def due(self) -> DueView:
-        """What is due now and when there is more to do: cheap, for whoever scales workers."""
+        """Return the amount of due work and the next due time. Cheap enough for an autoscaler to poll."""
         from redrive.ledger.stats import fleet
 
         now = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: fleet.due(tx, now))
 
     def workers(self) -> Sequence[ListedWorker]:
-        """The workers that have not said that they stopped, newest first; those not seen lately are marked."""
+        """List workers that have not shut down, newest first. Those without a recent heartbeat are marked silent."""
         from redrive.ledger.stats import fleet
 
         now = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: fleet.workers(tx, now))
 
     def envelopes(self) -> Envelopes:
-        """Live deliveries by handler, envelope version and policy version, and who decodes them.
+        """Count unfinished deliveries by handler, payload version and policy version, with their worker support.
 
-        An old decoder may go once nothing live is listed for it, and no dead letter that it reads is to be redriven.
+        An old decoder can be removed once no unfinished delivery, and no dead letter that you plan to replay, needs it.
         """
         from redrive.ledger.stats import fleet
 
@@ -307,7 +349,7 @@ class Operations:
         return self._ledger.read_sync(lambda tx: fleet.envelopes(tx, now))
 
     def retention(self) -> RetentionView:
-        """How far retention has come."""
+        """Return the progress of ledger retention."""
         from redrive.ledger.tables.retention import view
 
         return self._ledger.read_sync(view)
@@ -321,21 +363,34 @@ class Operations:
         dry_run: bool = False,
         reason: str | None = None,
     ) -> Purged:
-        """Take what is past its time by ``rules``, ``limit`` deliveries at most; with ``dry_run`` only count them."""
+        """Delete records that are past their retention period, and return the counts.
+
+        Args:
+            rules: Retention periods.
+            actor: User to record in the audit log.
+            limit: Maximum number of deliveries to delete. None means no limit.
+            dry_run: Count the deliveries without deleting them.
+            reason: Explanation for the audit log.
+        """
         from redrive.ledger.maintenance.purge import purge
 
         return purge(self._ledger, rules, actor=actor, limit=limit, dry_run=dry_run, reason=reason)
 
     def verify(self, progress: Callable[[int, int], None] | None = None) -> Report:
-        """Fold the whole ledger and compare it with every delivery's state; safe on a live ledger."""
+        """Recompute every delivery's state from its history and report mismatches. Safe while workers run."""
         from redrive.ledger.integrity.verify import verify
 
         return verify(self._ledger, progress)
 
     def repair_clock(self, *, actor: str, reason: str | None = None) -> ClockRepair:
-        """Set ledger time back to this host's clock, after a wrong clock had pushed it ahead; says what was done.
+        """Reset ledger time to this host's clock after an incorrect clock moved it into the future.
 
-        Raises :class:`Conflict` while a worker runs on this host: it would bring the old time back.
+        Args:
+            actor: User to record in the audit log.
+            reason: Explanation for the audit log.
+
+        Raises:
+            Conflict: A worker is running on this host and would restore the incorrect time.
         """
         from redrive.ledger.integrity.verify import repair_clock
 

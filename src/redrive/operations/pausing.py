@@ -1,4 +1,4 @@
-"""Pausing everything, a handler, a destination, a tenant or a credential scope, resuming it; holding one delivery."""
+"""Pausing all work or one handler, destination, tenant or credential scope, and holding individual deliveries."""
 
 from __future__ import annotations
 
@@ -31,7 +31,10 @@ _LOOK_S: Final = 0.05
 
 
 class Pausing:
-    """Methods block; from a coroutine use ``to_thread``. Actors and reasons are kept on the ledger."""
+    """Pause and resume scopes, and hold individual deliveries.
+
+    Methods block. In a coroutine, call them with ``asyncio.to_thread``.
+    """
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -46,12 +49,20 @@ class Pausing:
         stop_age: bool = False,
         replace: bool = False,
     ) -> PauseView:
-        """Let nothing start at ``gate`` any more, in the whole fleet, from when this returns.
+        """Pause a scope, so that no worker starts an attempt in it after this call returns.
 
-        It lasts ``for_us`` microseconds, and then ends by itself, or until :meth:`resume`. What runs already runs to
-        its end. Waiting costs no attempt. The age budgets of what waits run on, unless ``stop_age``: then nothing
-        expires under the pause, and afterwards it has as much age left as it had. With ``replace`` it takes the place
-        of the pause in force there. Raises :class:`Conflict` where one is in force otherwise.
+        Running attempts finish. Paused deliveries do not use up attempts.
+
+        Args:
+            gate: Scope to pause.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            for_us: Duration in microseconds. None pauses until :meth:`resume` is called.
+            stop_age: Exclude the paused time from ``max_age``, so that deliveries do not expire while paused.
+            replace: Replace an existing pause on this scope.
+
+        Raises:
+            Conflict: The scope is already paused and ``replace`` is false.
         """
         check_reason(reason)
         check_label(actor, "actor")
@@ -67,11 +78,19 @@ class Pausing:
     def resume(
         self, gate: Gate, *, reason: str, actor: str = "library", progress: Callable[[int], None] | None = None
     ) -> PauseView:
-        """End the pause at ``gate``: what waits there may start at once.
+        """End a pause, so that the scope's deliveries can start immediately.
 
-        Where ages stood still they are given back, in chunks; whatever is left of that when this process dies, and
-        what is being attempted meanwhile, any worker sees to. ``progress`` is called with the chunks done. Raises
-        :class:`NotFound` where no pause is in force.
+        After a pause with ``stop_age``, deadlines are extended in batches. Workers handle running deliveries, and
+        finish the batches if this process crashes.
+
+        Args:
+            gate: Scope to resume.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            progress: Called with the number of batches completed.
+
+        Raises:
+            NotFound: The scope is not paused.
         """
         check_reason(reason)
         check_label(actor, "actor")
@@ -92,10 +111,17 @@ class Pausing:
         return ended
 
     def in_doubt(self, gate: Gate, *, actor: str = "library", paused: bool = False) -> Count | None:
-        """How many of those that wait behind a gate may have taken effect already: they go out again once nothing keeps
-        them back. What an operator holds is not among them. None: that is not known, or not this actor's to know.
+        """Count a scope's waiting deliveries that may already have taken effect and will be retried.
 
-        With ``paused`` it is asked before a pause ends: raises :class:`NotFound` where none is in force.
+        Deliveries held by an operator are not counted.
+
+        Args:
+            gate: Scope to check.
+            actor: User whose permissions apply.
+            paused: Raise :class:`NotFound` unless the scope is paused.
+
+        Returns:
+            The count, or None if it is unknown or the actor may not access the whole scope.
         """
 
         def query(tx: Tx) -> Count | None:
@@ -112,16 +138,22 @@ class Pausing:
         return self._ledger.read_sync(query)
 
     def board(self) -> Board:
-        """The pauses in force."""
+        """Return the active pauses."""
         now = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: pauses.board(tx, now))
 
     def hold(self, delivery_id: str, *, reason: str, actor: str = "library", wait_s: float = 0.0) -> None:
-        """Hold one delivery that waits: nothing starts it until :meth:`release`. Its age runs on.
+        """Hold a waiting delivery until :meth:`release` is called. Time on hold counts toward ``max_age``.
 
-        One that is being attempted cannot be held before that ends: for ``wait_s`` seconds its end is waited for.
-        Raises :class:`Conflict` for one that is still being attempted then, that is held already or that has ended,
-        and :class:`NotFound`.
+        Args:
+            delivery_id: Delivery ID.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            wait_s: Seconds to wait for a running attempt to end.
+
+        Raises:
+            Conflict: The delivery is still running after ``wait_s``, is already held, or has ended.
+            NotFound: The delivery does not exist.
         """
         check_reason(reason)
         check_label(actor, "actor")
@@ -152,9 +184,19 @@ class Pausing:
             time.sleep(_LOOK_S)
 
     def release(self, delivery_id: str, *, reason: str, actor: str = "library") -> bool:
-        """End the hold of one delivery. True: it may start. False: it is held on, since its destination is disabled.
+        """Remove an operator's hold from a delivery.
 
-        Raises :class:`Conflict` for one that nobody holds, and :class:`NotFound`.
+        Args:
+            delivery_id: Delivery ID.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+
+        Returns:
+            True if the delivery can start, or False if it stays held because its destination is disabled.
+
+        Raises:
+            Conflict: The delivery is not held by an operator.
+            NotFound: The delivery does not exist.
         """
         check_reason(reason)
         check_label(actor, "actor")
@@ -189,7 +231,7 @@ class Pausing:
             return True
 
         def enabled(tx: Tx, now: int) -> bool:
-            """Whoever enabled the destination meanwhile may have passed this delivery by."""
+            """Remove the hold if the destination was enabled concurrently, which may have missed this delivery."""
             if _disabled(tx, row):
                 return False
             registry.hold_waiting(
@@ -201,7 +243,7 @@ class Pausing:
 
 
 def _permit(tx: Tx, actor: str, gate: Gate, doing: str) -> None:
-    """What stands over several tenants' work is for those who may touch everybody's."""
+    """Authorize an action on a scope. A scope that spans tenants requires access to all tenants."""
     tenant = gate.name if gate.kind is GateKind.TENANT else None
     if tenants_of(actor) is not None and gate.kind is GateKind.DESTINATION:
         found = registry.find(tx, gate.name)
@@ -218,7 +260,7 @@ def _locked(tx: Tx, delivery_id: str) -> tuple[int, StateRow]:
     seq = timelines.find(tx, delivery_id)
     row = state_of(tx, seq)
     if row is None:
-        timelines.show(tx, seq)  # says so
+        timelines.show(tx, seq)  # raises NotFound
         raise AssertionError("a delivery without a state")
     return seq, row
 

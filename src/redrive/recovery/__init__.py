@@ -1,5 +1,5 @@
-"""Recovery: bringing dead deliveries back, as controlled change.
+"""Controlled replay of dead letters.
 
-Read ``survey`` (what may come back), ``plans`` (frozen and approved) and ``releases`` (at a rate, until they are halted
-or done), in this order. ``letters`` closes dead letters that are not to come back as they are.
+A replay has three stages: ``preview`` finds the eligible dead letters, ``plans`` saves and approves the selection, and
+``releases`` sends it at a limited rate. ``dead_letters`` discards or corrects dead letters instead of replaying them.
 """

@@ -1,4 +1,4 @@
-"""Who may see a redrive, and who may begin or resume its release."""
+"""Permission checks for viewing, starting and resuming a replay."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from redrive.worker.context import HANDLER
 
 
 def sees_redrive(actor: str, view: RedriveView) -> bool:
-    """Whether all the work of a redrive is an actor's to see."""
+    """Return whether the actor may access every tenant and event type in a replay."""
     if not isinstance(actor, Actor) or actor.sees_all:
         return True
     whose, types = view.shown.get("tenants", ()), view.shown.get("event_types", [""])
-    if not whose:  # nothing says whose it is
+    if not whose:  # the plan does not record its tenants
         return False
     return (actor.tenants is None or (len(whose) < LISTED and actor.tenants.issuperset(whose))) and (
         actor.event_types is None or (len(types) < LISTED and all(actor.may_publish(one or None) for one in types))
@@ -25,14 +25,14 @@ def sees_redrive(actor: str, view: RedriveView) -> bool:
 
 
 def visible(actor: str, view: RedriveView) -> RedriveView:
-    """The redrive, for an actor who may see it; for another it is not there."""
+    """Return the replay, or raise :class:`NotFound` if the actor may not access it."""
     if not sees_redrive(actor, view):
         raise redrives.missing(view.id)
     return view
 
 
 def check_person() -> None:
-    """Raises :class:`Forbidden` in a job's code: a schedule may plan a redrive, but only a person releases it."""
+    """Raise :class:`Forbidden` inside a job handler. Jobs may plan a replay, but only a person may start one."""
     if handler := HANDLER.get():
         raise Forbidden(
             f"handler {handler} cannot release a redrive: that is for a person to decide",
@@ -42,10 +42,10 @@ def check_person() -> None:
 
 
 def check_mended(returning: int, unmended: Callable[[], Sequence[str]]) -> None:
-    """Raises :class:`Conflict` for work that was brought back before and failed again, if nothing has changed since: a
-    script would send it again and again.
+    """Raise :class:`Conflict` if deliveries failed in an earlier replay and there is no evidence of a fix.
 
-    ``returning`` is how much such work there is. If there is any, ``unmended`` finds the destinations without a change.
+    This stops a script from replaying the same failures repeatedly. ``returning`` is the number of such deliveries. If
+    there are any, ``unmended`` is called to list the unchanged destinations.
     """
     if returning and (same := unmended()):
         raise Conflict(

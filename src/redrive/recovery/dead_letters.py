@@ -1,4 +1,4 @@
-"""Closing dead letters that are not to come back as they are: discarded, known to be done, or corrected."""
+"""Closing dead letters without a replay, by discarding them, marking them as applied or correcting the payload."""
 
 from __future__ import annotations
 
@@ -30,31 +30,42 @@ from redrive.recovery.preview import Selection, check_names, check_tenant, chose
 DISCARDED: Final = "discarded"
 CORRECTED: Final = "corrected"
 _AT_ONCE: Final = 500
-"""How many dead letters one transaction closes."""
+"""Number of dead letters closed per transaction."""
 WorkOf = Callable[[DeliveryView, Any, Policy], Accept | Publish]
-"""Makes the order that does a delivery's work with another payload, for its destination alone."""
+"""Function that builds a request to enqueue a delivery again with a new payload, for the same destination only."""
 
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """Dead letters that somebody has looked at."""
+    """A preview of the dead letters that a discard would close."""
 
     count: int
     digest: str
-    """Tells them from others."""
+    """Hash of the selected dead letters, used to detect a change in the selection."""
     numbers: tuple[int, ...] = ()
-    """Each one's, the newest first; a server keeps them to itself."""
+    """Internal dead letter numbers, newest first. The REST API does not return them."""
 
 
 class Letters:
-    """Methods block; from a coroutine use ``to_thread``."""
+    """Discard or correct dead letters. Available as ``app.letters``.
+
+    Methods block. In a coroutine, call them with ``asyncio.to_thread``.
+    """
 
     def __init__(self, ledger: Ledger, work_of: WorkOf) -> None:
         self._ledger = ledger
         self._work_of = work_of
 
     def look(self, selection: Selection, *, actor: str = "library") -> Seen:
-        """The dead letters that a selection names now."""
+        """Preview a discard without changing anything.
+
+        Args:
+            selection: Dead letters to match.
+            actor: User whose permissions apply. Requires the operator role.
+
+        Raises:
+            NotFound: None of the listed deliveries is a dead letter, or a filter contains an unknown name.
+        """
         return self._ledger.read_sync(lambda tx: _look(tx, selection, actor))
 
     def discard(
@@ -66,11 +77,19 @@ class Letters:
         applied: bool = False,
         seen: Seen | None = None,
     ) -> int:
-        """Close dead letters for good, and say how many: nothing brings their deliveries back.
+        """Close dead letters permanently, so that they cannot be replayed.
 
-        ``seen`` is what :meth:`look` has shown: none that has died since is closed. ``applied``: whoever receives them
-        has confirmed that the effect is there. What was closed when this is interrupted stays closed; the same call
-        closes the rest.
+        Dead letters are closed in batches. If the call is interrupted, repeat it to close the rest.
+
+        Args:
+            selection: Dead letters to close.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            applied: Record that the receiver confirmed that the deliveries took effect.
+            seen: Result of :meth:`look`. Dead letters created after that preview stay open.
+
+        Returns:
+            The number of dead letters closed.
         """
         check_reason(reason)
         check_label(actor, "actor")
@@ -94,11 +113,24 @@ class Letters:
     def correct(
         self, delivery_id: str, payload: Any, *, reason: str, actor: str = "library", doubts_settled: bool = False
     ) -> str:
-        """Do a dead delivery's work with another payload, and close its dead letter; returns the new delivery's ID.
+        """Close a dead letter and enqueue a new delivery with a corrected payload.
 
-        It is new work under a new ID, which nobody recognises as a repeat. So it is refused (:class:`Conflict`) where
-        an attempt took effect, and where one may have, unless ``doubts_settled``: somebody has asked. An event goes to
-        the dead delivery's destination alone.
+        The new delivery has a new ID, so the receiver cannot deduplicate it. A corrected event is sent only to the
+        original delivery's destination.
+
+        Args:
+            delivery_id: ID of the dead-lettered delivery.
+            payload: Corrected payload.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            doubts_settled: Proceed even if an attempt may have taken effect. Check with the receiver first.
+
+        Returns:
+            The new delivery's ID.
+
+        Raises:
+            Conflict: An attempt took effect, or may have and ``doubts_settled`` is false.
+            NotFound: The delivery is not an open dead letter.
         """
         check_reason(reason)
         check_label(actor, "actor")
@@ -107,7 +139,7 @@ class Letters:
         def operation(tx: Tx, now: int) -> str:
             (number,) = _look(tx, selection, actor).numbers
             view = timeline.show(tx, timeline.find(tx, delivery_id))
-            permit_work(actor, view.handler)  # another payload is other work than somebody had begun
+            permit_work(actor, view.handler)  # a new payload needs the same permission as a new job
             applied = view.effect == Verdict.APPLIED
             if applied or (view.effect == Verdict.IN_DOUBT and not doubts_settled):
                 then = f"close it: redrive dead discard {view.id} --resolved applied --reason ..."
@@ -163,7 +195,7 @@ def _look(tx: Tx, selection: Selection, actor: str) -> Seen:
 
 
 def close_letters(tx: Tx, letters: Sequence[int], entry: tuple[object, ...]) -> int:
-    """Close those that are still open, each with an entry in its delivery's history; says how many."""
+    """Close the dead letters that are still open, add ``entry`` to their timelines, and return the count."""
     still = [one.letter for one in lock_letters(tx, letters) if one.letter_state == DeadLetterState.OPEN]
     tx.many(sql("letters_close"), [(number,) for number in still])
     tx.many(sql("letters_note"), [(number, *entry) for number in still])

@@ -1,4 +1,4 @@
-"""What the ledger itself knows to have changed since deliveries died: it shows that they are worth trying again."""
+"""Pre-flight checks that search the ledger for evidence that the cause of a failure was fixed."""
 
 from __future__ import annotations
 
@@ -16,38 +16,38 @@ from redrive.ledger.times import utc
 from redrive.ledger.tx import Tx
 
 RESTARTED: Final = "restarted"
-"""The name of evidence that shows only that a worker was started, perhaps with newer code."""
+"""Name of the weakest check: a worker restarted, possibly with newer code."""
 
 
 @dataclass(frozen=True, slots=True)
 class Evidence(Record):
-    """One thing that shows, or fails to show, that it is worth trying again."""
+    """The result of one pre-flight check for a replay."""
 
     name: str
     ok: bool
     text: str
     destination: str = ""
-    """Which one it is about, as in ``Survey.destinations``."""
+    """Destination checked, named as in ``Survey.destinations``."""
 
 
 class Died(NamedTuple):
-    """What one destination's dead letters have to be compared with to find a change. A plan stores it as JSON."""
+    """The baseline for detecting changes since a destination's deliveries failed. Plans store it as JSON."""
 
     destination: str
     name: str
-    """As in ``Survey.destinations``."""
+    """Display name, as in ``Survey.destinations``."""
     newest_at: int
-    """When the newest of them died."""
+    """Creation time of the newest dead letter."""
     failed_in: Mapping[str, Sequence[str | None]]
-    """Their handlers, each with the versions of the application in which its deliveries failed last."""
+    """For each handler, the application versions in which its deliveries last failed."""
 
 
 def evidence(tx: Tx, now: int, died: Iterable[Died]) -> Iterator[Evidence]:
-    """What has changed for each destination since its newest dead letter."""
+    """Yield each destination's changes, tests and deployments since its newest dead letter."""
     workers = [worker for worker in fleet.workers(tx, now) if not worker.silent]
     for destination, name, since, failed_in in died:
         registered = registry.find(tx, destination) is not None
-        # The audit, and not when it was last updated: to disable a destination and enable it again mends nothing.
+        # Use the audit log, not the update time, because disabling and re-enabling a destination fixes nothing.
         changes = tx.rows(sql("audit_newest"), (destination, "destination.change", since))
         tested = registry.last_test(tx, destination, since)
         if registered and changes:
@@ -64,16 +64,18 @@ def evidence(tx: Tx, now: int, died: Iterable[Died]) -> Iterator[Evidence]:
 
 
 def without_change(destinations: Iterable[str], found: Iterable[Evidence], *, restart_counts: bool) -> list[str]:
-    """Destinations for which nothing shows a change. A worker's start counts as one only with ``restart_counts``:
-    workers are restarted every night, and that mends nothing.
+    """Return the destinations with no evidence of a change.
+
+    A worker restart counts only if ``restart_counts`` is true, because routine restarts fix nothing.
     """
     shown = {one.destination for one in found if one.ok and (restart_counts or one.name != RESTARTED)}
     return sorted(set(destinations) - shown)
 
 
 def unmended(tx: Tx, now: int, view: RedriveView) -> list[str]:
-    """Destinations of a redrive without a change since their newest dead letters, and since the redrive halted itself,
-    if it has: what was changed before that has mended nothing.
+    """Return a replay's destinations that have not changed since their newest dead letter.
+
+    If the replay halted automatically, only changes after the halt count, since earlier ones evidently did not help.
     """
     halted_at = view.decided_at or 0 if view.decided_by == "redrive" else 0
     died = [Died(*one) for one in view.shown.get("died", ())]
@@ -84,9 +86,9 @@ def unmended(tx: Tx, now: int, view: RedriveView) -> list[str]:
 def _newer_code(
     workers: Iterable[ListedWorker], handler: str, since: int, failed_in: Collection[str | None]
 ) -> Evidence | None:
-    """Whether a handler runs in another version of the application than those in which it failed.
+    """Check whether a handler now runs in a different application version from those in which it failed.
 
-    If workers were not told their version, only a start since then can show newer code. None: nothing does.
+    If workers report no version, look for a worker started after ``since``. Return None if there is no evidence.
     """
     knowing = [worker for worker in workers if handler in dict(worker.routes)]
     now, then = {worker.app_version for worker in knowing}, set(failed_in)

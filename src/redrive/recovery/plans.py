@@ -1,6 +1,4 @@
-"""Plans: dead letters that are to come back together. They are frozen, so that one person approves exactly what another
-has chosen.
-"""
+"""Replay plans. A plan is an immutable set of dead letters, so an approval covers exactly the author's selection."""
 
 from __future__ import annotations
 
@@ -35,27 +33,27 @@ from redrive.recovery.access import check_mended, check_person, sees_redrive, vi
 from redrive.recovery.preview import Selection, Survey, check_names, survey
 
 RATE: Final = Rate(10, 1_000_000)
-"""Ten in a second: a receiver that has just come back is not overrun."""
+"""Default replay rate of 10 per second, low enough not to overload a receiver that has just recovered."""
 _CHUNK: Final = 2000
-"""Items that one transaction writes, so that others can write in between."""
+"""Number of items written per transaction, so that other writers are not blocked for long."""
 _ABANDONED: Final = HOUR
-"""After so long a plan that is still not frozen never will be: its process has died."""
+"""Age at which a partly written plan is assumed to belong to a crashed process."""
 _RESUME_FIRST: Final = "resume it first: a plan's first deliveries show whether it works, and none goes out now"
 _DIGEST: Final = 4
-"""The fewest characters by which an approver may name a digest."""
+"""Minimum length of the digest prefix in an approval."""
 
 
 @dataclass(frozen=True, slots=True)
 class Pacing:
-    """How a plan is to be released."""
+    """The rate and safety settings of a replay. The default rate is 10 deliveries per second."""
 
     rate: Rate = RATE
     canary: int = CANARY
-    """So many go first, alone, and the others wait until these have ended. 0: none."""
+    """Size of the canary batch, which must finish before the rest is sent. From 0 (no canary) to 10,000."""
     halt_percent: int = HALT_PERCENT
-    """It halts itself when a larger share of what has ended failed again."""
+    """Halt automatically if more than this percentage of finished deliveries fail again."""
     attempts: int = ATTEMPTS
-    """Each delivery's new budget."""
+    """Maximum attempts per replayed delivery, from 1 to 100. A lower limit in the retry policy takes precedence."""
 
     def __post_init__(self) -> None:
         for name, least, most in (("canary", 0, 10_000), ("halt_percent", 0, 100), ("attempts", 1, 100)):
@@ -66,49 +64,57 @@ class Pacing:
 
 @dataclass(frozen=True, slots=True)
 class Difference(Record):
-    """What has changed since a plan was frozen."""
+    """Changes to a plan's selection since the plan was created."""
 
     gone: Mapping[str, int]
-    """How many of the plan no longer come back, by reason."""
+    """Number of planned deliveries that can no longer be replayed, by reason."""
     left_out: Mapping[str, int]
-    """How many a plan of the same selection would leave out now, by reason."""
+    """Number of deliveries that the same selection would exclude now, by reason."""
     new: int
-    """How many it would have that are not in this plan."""
+    """Number of eligible dead letters that match the selection now but are not in the plan."""
 
 
 @dataclass(frozen=True, slots=True)
 class Item(Record):
-    """One delivery of a redrive."""
+    """One delivery in a replay."""
 
     delivery: str | None
-    """None: retention has taken it."""
+    """Delivery ID, or None if ledger retention has deleted the delivery."""
     state: str
     """``to_go``, ``under_way``, ``delivered``, ``failed`` or ``skipped``."""
     why: str | None
     at: int | None
     in_doubt: bool
-    """It may have taken effect already, when it was planned."""
+    """Whether the delivery may already have taken effect when the plan was created."""
 
 
 class Plans:
-    """Methods block; from a coroutine use ``to_thread``."""
+    """Preview, create and approve replay plans. Available as ``app.plans``.
+
+    Methods block. In a coroutine, call them with ``asyncio.to_thread``.
+    """
 
     def __init__(self, ledger: Ledger, rules: RecoveryRules | None = None) -> None:
         self._ledger = ledger
         self._rules = rules or RecoveryRules()
 
     def rules(self) -> RecoveryRules:
-        """The rules in force: those of the configuration, but for what the ledger itself says."""
+        """Return the effective replay rules. An approval threshold in the ledger overrides the configured one."""
         return self._ledger.read_sync(lambda tx: rules.in_force(tx, self._rules))
 
     def approve_over(
         self, most: int | None, *, reason: str, actor: str = "library", seen: RecoveryRules | None = None
     ) -> None:
-        """Have another person approve plans of more than ``most`` deliveries; None: no plan has to be approved.
+        """Set the approval threshold for all users of this ledger, overriding their configuration.
 
-        That holds for everybody who plans on this ledger, whatever their configuration says. It takes the role admin,
-        and is in the audit. ``seen`` are the rules that the change was made for: :class:`Conflict` if that is another
-        by now.
+        Args:
+            most: Plans with more deliveries than this need a second person's approval. None disables approvals.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log. Requires the admin role.
+            seen: Earlier result of :meth:`rules`, to detect a concurrent change.
+
+        Raises:
+            Conflict: The current threshold differs from ``seen``.
         """
         self._ledger.transact_sync(
             lambda tx, now: rules.approve_over(tx, now, self._rules, most, reason=reason, actor=actor, seen=seen),
@@ -116,11 +122,15 @@ class Plans:
         )
 
     def look(self, selection: Selection, *, actor: str = "library", unpaused: bool = False) -> Survey:
-        """What a plan of these dead letters would bring back, and what not. Changes nothing.
+        """Preview which dead letters a replay would include and exclude, without changing anything.
 
-        ``unpaused``: what it would once no pause is in force.
+        Args:
+            selection: Dead letters to match.
+            actor: User whose permissions apply.
+            unpaused: Preview as if nothing were paused.
 
-        Raises :class:`~redrive.errors.NotFound` where nothing is known by a name that chooses them.
+        Raises:
+            NotFound: The selection names an unknown delivery, destination, handler or tenant.
         """
         found = survey(self._ledger, selection, actor, unpaused=unpaused)
         if not found.left_out and not found.selected:
@@ -138,13 +148,21 @@ class Plans:
         start: bool = False,
         attended: bool = False,
     ) -> RedriveView:
-        """Freeze a selection as a plan. Nothing goes out yet, unless ``start`` is set and nobody has to approve it.
-        For ``attended`` see :meth:`~redrive.recovery.releases.Releases.start`.
+        """Save a selection as a replay plan and return the plan.
 
-        ``seen`` is what :meth:`look` has shown of it: exactly that is planned, and nothing that has died since.
+        Args:
+            selection: Dead letters to replay.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record as the author.
+            pacing: Rate and safety settings. Defaults to ``Pacing()``.
+            seen: Result of :meth:`look`. The plan then contains exactly the previewed dead letters.
+            start: Start the replay immediately, unless it needs approval.
+            attended: See :meth:`~redrive.recovery.releases.Releases.start`.
 
-        Raises :class:`InvalidInput` for an empty selection and :class:`Forbidden` for what the actor's role does not
-        allow; then nothing is left behind. Raises :class:`Conflict` where another redrive has some of them by now.
+        Raises:
+            InvalidInput: No dead letter is eligible. Nothing is saved.
+            Forbidden: The plan exceeds the actor's permissions. Nothing is saved.
+            Conflict: Some deliveries are now in another replay, or required evidence of a fix is missing.
         """
         check_reason(reason)
         check_label(actor, "actor")
@@ -212,7 +230,13 @@ class Plans:
             )
 
     def list(self, *, before: int | None = None, limit: int = 50, actor: str = "library") -> Sequence[RedriveView]:
-        """Redrives that an actor may see, newest first; ``before`` is the number of the last one of the page before."""
+        """List replays, newest first.
+
+        Args:
+            before: ``number`` of the last replay on the previous page.
+            limit: Maximum number of replays to return.
+            actor: User whose permissions filter the list.
+        """
 
         def query(tx: Tx) -> Sequence[RedriveView]:
             seen: list[RedriveView] = []
@@ -225,13 +249,31 @@ class Plans:
         return self._ledger.read_sync(query)
 
     def show(self, redrive_id: str, *, actor: str = "library") -> RedriveView:
-        """One redrive as it stands. Raises :class:`~redrive.errors.NotFound`, also for one of others' work."""
+        """Return a replay's current state.
+
+        Args:
+            redrive_id: Replay ID (``rdr_...``).
+            actor: User whose permissions apply.
+
+        Raises:
+            NotFound: The replay does not exist, or the actor may not access it.
+        """
         return self._ledger.read_sync(lambda tx: visible(actor, redrives.found(tx, redrive_id)))
 
     def items(
         self, redrive_id: str, *, actor: str = "library", after: str | None = None, limit: int = 50
     ) -> tuple[Sequence[Item], str | None]:
-        """What became of each delivery of a redrive, the oldest first; and the cursor to give as ``after`` for more."""
+        """List the deliveries in a replay with their outcomes, oldest first.
+
+        Args:
+            redrive_id: Replay ID.
+            actor: User whose permissions apply.
+            after: Cursor returned with the previous page.
+            limit: Maximum number of items to return.
+
+        Returns:
+            The items and the cursor of the next page, which is None on the last page.
+        """
         number = self.show(redrive_id, actor=actor).number
         named, _, more = (after or ".0").partition(".")
 
@@ -247,13 +289,18 @@ class Plans:
         ]
         if len(rows) <= limit:
             return items, None
-        # The numbers that pages go by count up over everybody's work. So a cursor names the last delivery that is still
-        # there, and says how many follow it that retention has taken.
+        # Dead letter numbers are global and would reveal other tenants' volume. The cursor therefore holds the ID of
+        # the last delivery that still exists and the number of deleted items after it.
         back = next((back for back, item in enumerate(reversed(items)) if item.delivery is not None), None)
         return items, f"{named}.{int(more) + limit}" if back is None else f"{items[-1 - back].delivery}.{back}"
 
     def diff(self, redrive_id: str, *, actor: str = "library") -> Difference:
-        """What has changed since it was frozen. It reads every item."""
+        """Compare a plan with the current dead letters. This reads every item in the plan.
+
+        Args:
+            redrive_id: Replay ID.
+            actor: User whose permissions apply.
+        """
         letters: set[tuple[int, int]] = set()
         gone: Counter[str] = Counter()
         named: list[str] = []
@@ -282,10 +329,17 @@ class Plans:
         return Difference(dict(gone), now.left_out, new)
 
     def approve(self, redrive_id: str, *, reason: str, actor: str, digest: str | None = None) -> RedriveView:
-        """Approve a plan that somebody else has made: exactly its items, at its rate, until it expires.
+        """Approve another user's plan. The approval covers its exact items and rate until the plan expires.
 
-        ``digest`` is what the approver has looked at. Raises :class:`Forbidden` for the author and for an operator, and
-        :class:`Conflict` for a plan that has changed or is over.
+        Args:
+            redrive_id: Replay ID.
+            reason: Explanation for the audit log.
+            actor: The approver.
+            digest: Digest of the plan that the approver reviewed, or a prefix of at least 4 characters.
+
+        Raises:
+            Forbidden: The actor is the plan's author or lacks the approver role.
+            Conflict: The digest does not match, or the plan is already approved or no longer in the ``planned`` state.
         """
         check_reason(reason)
         check_label(actor, "actor")
@@ -312,7 +366,16 @@ class Plans:
         return self._ledger.transact_sync(operation, "operator")
 
     def reject(self, redrive_id: str, *, reason: str, actor: str) -> RedriveView:
-        """Refuse a plan: its dead letters stay as they are, and other plans may have them."""
+        """Reject a plan. Its dead letters stay open and become available to other plans.
+
+        Args:
+            redrive_id: Replay ID.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+
+        Raises:
+            Conflict: The plan is no longer in the ``planned`` state.
+        """
         check_reason(reason)
         check_label(actor, "actor")
 
@@ -334,7 +397,7 @@ class Plans:
 
 
 def _freeze(tx: Tx, now: int, *, number: int, letters: Sequence[tuple[int, int, bool]]) -> None:
-    if redrives.others(tx, now, number, (seq for _, seq, _ in letters)):  # since they were looked at
+    if redrives.others(tx, now, number, (seq for _, seq, _ in letters)):  # planned since the preview
         raise Conflict(
             "some of these are in another redrive by now",
             param="selection",
@@ -345,7 +408,7 @@ def _freeze(tx: Tx, now: int, *, number: int, letters: Sequence[tuple[int, int, 
 
 
 def _letter(tx: Tx, number: int, delivery: str) -> int:
-    """The dead letter by which a delivery that a cursor names is in a plan; 0 before the first."""
+    """Return the plan's dead letter number for the delivery in a cursor, or 0 for the first page."""
     if not delivery:
         return 0
     try:
@@ -362,15 +425,16 @@ def _no_cursor() -> InvalidInput:
 
 
 def begin_release(tx: Tx, now: int, view: RedriveView, actor: str) -> None:
-    """Begin the release of a plan: from now on any process takes it further."""
+    """Mark a plan as started, so that any process can advance it."""
     tx.run(sql("redrive_start"), (view.number, now, str(actor)))
     after = audit_facts(digest=view.digest, rate=view.pace)
     append_audit(tx, now, actor, "redrive.start", view.id, view.reason, None, after)
 
 
 def why_not_again(standing: LetterStanding | None) -> str | None:
-    """Why a planned dead letter does not come back after all; None: it does. ``standing`` is None where retention has
-    taken it.
+    """Return the reason to skip a planned dead letter, or None if it can be replayed.
+
+    ``standing`` is None if ledger retention has deleted the dead letter.
     """
     if standing is None:
         return "purged"
@@ -384,5 +448,5 @@ def why_not_again(standing: LetterStanding | None) -> str | None:
 
 
 def audit_facts(**facts: object) -> str:
-    """What an audit entry says of a redrive, as JSON: numbers as they are, all else as text."""
+    """Serialize replay details as JSON for the audit log. Values other than integers become strings."""
     return json.dumps({name: value if isinstance(value, int) else str(value) for name, value in facts.items()})

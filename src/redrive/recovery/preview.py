@@ -1,4 +1,4 @@
-"""What a selection of dead letters is made of: what may come back, what may not and why, and what has changed since."""
+"""Replay previews: eligible dead letters, reasons for exclusion, and pre-flight checks."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ from redrive.ledger.tx import Tx, int_array
 from redrive.recovery.evidence import Died, Evidence, evidence, without_change
 
 MOST: Final = 1_000_000
-"""How many dead letters one plan may have."""
+"""Maximum number of dead letters in a plan."""
 NAMED: Final = 20
-"""How many deliveries that took effect a survey names, so that somebody can close just these."""
+"""Maximum number of already applied deliveries that a preview lists by ID, so that an operator can close them."""
 LISTED: Final = 100
-"""How many tenants and event types a survey names."""
+"""Maximum number of tenants, and of event types, that a preview lists."""
 _PAGE: Final = 1000
 _WHY_NOT_DEAD: Final = {
     Disposition.WAITING.label: LeftOut.UNDER_WAY,
@@ -45,11 +45,17 @@ _WHY_NOT_DEAD: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """Which dead letters: those that a filter chooses, or those of some ``deliveries``. Raises :class:`InvalidInput`
-    for an empty list or an empty filter value. ``destination="-"`` selects jobs without a destination.
+    """A set of dead letters, selected by filter or by delivery ID.
 
-    ``doubts_settled``: somebody has checked the deliveries that are left out because they may have taken effect.
-    ``generations``: how often a delivery may be brought back in all; more than usual is for an admin to say.
+    Attributes:
+        filter: Conditions to match. ``destination="-"`` selects jobs without a destination.
+        deliveries: IDs of specific deliveries.
+        doubts_settled: Include deliveries that would be excluded because they may already have taken effect. Check with
+            the receiver first.
+        generations: Maximum total replays per delivery. Exceeding the default of 3 requires the admin role.
+
+    Raises:
+        InvalidInput: ``deliveries`` or a filter value is empty.
     """
 
     filter: DeadFilter = field(default_factory=DeadFilter)
@@ -67,9 +73,7 @@ class Selection:
             object.__setattr__(self, "filter", replace(self.filter, deliveries=self.deliveries))
 
     def as_dict(self) -> dict[str, Any]:
-        """As the ledger stores it: only what was given. Of single deliveries it has the number: the plan's items name
-        them.
-        """
+        """Return the stored form, omitting unset fields. Delivery IDs become a count, since the plan lists them."""
         shown: dict[str, Any] = {each.name: getattr(self.filter, each.name) for each in fields(DeadFilter)}
         if self.deliveries:
             shown = {"deliveries": len(self.deliveries)}
@@ -78,8 +82,9 @@ class Selection:
 
     @classmethod
     def of(cls, stored: Mapping[str, Any], named: Sequence[str]) -> Self | None:
-        """The selection that :meth:`as_dict` gave. ``named`` are the single deliveries that are left of it; None if
-        there were some, and none is left.
+        """Rebuild a selection from the result of :meth:`as_dict`.
+
+        ``named`` holds the remaining delivery IDs. Return None if the selection was by ID and none remain.
         """
         chosen = {each.name: stored[each.name] for each in fields(DeadFilter) if each.name in stored}
         chosen |= {"state": DeadLetterState.OPEN, "deliveries": None}
@@ -92,7 +97,7 @@ class Selection:
 
 @dataclass(frozen=True, slots=True)
 class Group(Record):
-    """The dead letters of one destination and last category."""
+    """Preview counts for one combination of destination and last failure category."""
 
     destination: str
     category: str
@@ -100,87 +105,91 @@ class Group(Record):
     left_out: int
     again: int
     in_doubt: int
-    """Of those that go again: they may have taken effect."""
+    """Number of eligible deliveries that may already have taken effect."""
     recognised: bool = False
-    """Its receiver has reported repeats, and has not moved since: it will recognise a repeat of what is in doubt."""
+    """Whether the receiver is known to deduplicate: it has reported duplicates, and its URL has not changed since."""
 
 
 @dataclass(frozen=True, slots=True)
 class Survey(Record):
-    """A selection, looked at. Nothing was changed."""
+    """A read-only preview of a replay."""
 
     groups: tuple[Group, ...]
     left_out: Mapping[str, int]
-    """How many for each :class:`~redrive.domain.recovery.LeftOut`."""
+    """Number of excluded deliveries for each :class:`~redrive.domain.recovery.LeftOut` reason."""
     tenants: tuple[str, ...]
-    """Whose work was chosen, also where none of it goes again; the first hundred."""
+    """The first 100 tenants in the selection, including those with no eligible delivery."""
     oldest_at: int | None
     newest_at: int | None
     sample: tuple[str, ...]
-    """The newest, the oldest and one in doubt."""
+    """IDs of the newest and oldest eligible deliveries, and of one that may have taken effect."""
     digest: str
-    """Of the deliveries that go again, and of which are in doubt: equal for the same ones."""
+    """Hash of the eligible deliveries and of whether each may have taken effect."""
     evidence: tuple[Evidence, ...]
     causes: tuple[str, ...]
     destinations: tuple[str, ...] = ()
-    """Where they go again: by name, with the tenant's where several have one of that name; else by handler."""
+    """Destination names of eligible deliveries, with the tenant if ambiguous. Handler names for jobs without one."""
     event_types: tuple[str, ...] = ()
-    """Of all that was chosen; the first hundred. Work that no event made has an empty one."""
+    """The first 100 event types in the selection. Jobs appear as an empty string."""
     returning: int = 0
-    """Of those that go again: how many were brought back before, and failed again."""
+    """Number of eligible deliveries that failed again in an earlier replay."""
     applied: tuple[str, ...] = ()
-    """Of those that are left out since they took effect: the newest, by their IDs."""
+    """IDs of the newest deliveries that are excluded because they took effect."""
     letters: tuple[tuple[int, int, bool], ...] = ()
-    """Number, delivery's seq and whether it is in doubt, of each that goes again; the newest first."""
+    """(dead letter number, delivery seq, may have taken effect) for each eligible delivery, newest first."""
     died: tuple[Died, ...] = ()
-    """What the evidence was found with."""
+    """Baselines used for the pre-flight checks."""
 
     def without_change(self, *, restart_counts: bool) -> list[str]:
-        """Of the destinations, those that :func:`~redrive.recovery.evidence.without_change` finds."""
+        """Return the destinations with no evidence of a change. ``restart_counts`` accepts a worker restart as one."""
         return without_change(self.destinations, self.evidence, restart_counts=restart_counts)
 
     @property
     def selected(self) -> int:
-        """How many go again."""
+        """Number of deliveries that would be replayed."""
         return len(self.letters)
 
     @property
     def in_doubt(self) -> int:
-        """How many of them may have taken effect."""
+        """Number of eligible deliveries that may already have taken effect."""
         return sum(group.in_doubt for group in self.groups)
 
     def as_dict(self) -> dict[str, Any]:
-        """The record as JSON takes it, without each single dead letter and what the evidence goes by."""
+        """Return a JSON-serializable summary, without ``letters`` and ``died``."""
         shown = Record.as_dict(self)
         del shown["letters"], shown["died"]
         return {**shown, "left_out": dict(self.left_out), "selected": self.selected, "in_doubt": self.in_doubt}
 
 
 def digest_of(letters: Iterable[tuple[str, int, bool]]) -> str:
-    """The digest of dead letters, the newest first.
+    """Hash a list of dead letters, given newest first.
 
-    It covers each delivery's ID, the generation that died, so that an approval is not good for the next death, and
-    whether it may have taken effect. It does not cover the letters' numbers: they count up over everybody's work, and
-    would tell of it.
+    The hash covers each delivery's ID, its generation and whether it may have taken effect. The generation keeps an
+    approval from applying to a later failure. Dead letter numbers are omitted because they are global and would reveal
+    other tenants' volume.
     """
     text = ",".join(f"{delivery}.{generation}{'?' if in_doubt else ''}" for delivery, generation, in_doubt in letters)
     return hashlib.sha256(text.encode()).hexdigest()
 
 
 def survey(ledger: Ledger, selection: Selection, actor: str, besides: int = 0, *, unpaused: bool = False) -> Survey:
-    """Look at a selection; with ``unpaused`` what is paused counts as free. ``besides`` is the number of a redrive with
-    which it is compared: what that has counts as free, and others' work is passed over.
+    """Build the replay preview for a selection.
 
-    Raises :class:`NotFound` for a delivery that was never there, :class:`InvalidInput` for a selection of more than
-    :data:`MOST`, and :class:`Forbidden` for another tenant's work.
+    ``unpaused`` ignores pauses. ``besides`` is the number of a replay to compare with: its own items stay eligible, and
+    deliveries that the actor may not access are skipped.
+
+    Raises:
+        NotFound: A listed delivery never existed.
+        InvalidInput: More than :data:`MOST` dead letters are eligible.
+        Forbidden: The selection includes deliveries that the actor may not access.
     """
     return ledger.read_sync(lambda tx: _Look(ledger, tx, selection, actor, besides, unpaused).survey())
 
 
 def chosen(tx: Tx, selection: Selection) -> Iterator[list[tuple[int, DeadLetterView]]]:
-    """The dead letters that a selection chooses, in pages, each after its delivery's seq; the newest first.
+    """Yield pages of (delivery seq, dead letter) for a selection, newest first.
 
-    Raises :class:`NotFound` for a delivery that was never there.
+    Raises :class:`NotFound` if a listed delivery never existed.
     """
     from redrive.ledger.queries import search
 
@@ -194,9 +203,9 @@ def chosen(tx: Tx, selection: Selection) -> Iterator[list[tuple[int, DeadLetterV
 
 
 def not_dead(tx: Tx, selection: Selection, dead: Container[int]) -> Iterator[tuple[LeftOut, DeliveryView | None]]:
-    """Of the deliveries that a selection names, those whose seqs are not among the ``dead``: why, and how each stands.
+    """Yield (exclusion reason, delivery) for each listed delivery whose seq is not in ``dead``.
 
-    That is None where retention has taken it.
+    The delivery is None if ledger retention has deleted it.
     """
     from redrive.ledger.queries import search
 
@@ -208,9 +217,9 @@ def not_dead(tx: Tx, selection: Selection, dead: Container[int]) -> Iterator[tup
 
 
 def check_names(tx: Tx, selection: Selection, actor: str) -> None:
-    """For a selection that chose nothing. Raises :class:`NotFound` where nothing is known by a name in it.
+    """Raise :class:`NotFound` if a selection with no matches has an unknown destination, handler or tenant.
 
-    Who may see some of the work only is not told which names the rest has.
+    Restricted actors skip the check, which would reveal names outside their scope.
     """
     wanted = selection.filter
     if sees_all(actor) and (
@@ -220,7 +229,7 @@ def check_names(tx: Tx, selection: Selection, actor: str) -> None:
 
 
 def check_tenant(actor: str, letter: DeadLetterView | DeliveryView) -> None:
-    """Raises :class:`Forbidden` for work of a tenant, or of an event type, that is not the actor's."""
+    """Raise :class:`Forbidden` if the actor may not access the delivery's tenant or event type."""
     if isinstance(actor, Actor) and not actor.may_touch(letter.tenant):
         raise Forbidden("the selection has work of other tenants", param="tenant", hint="choose one of your own")
     if not sees(actor, letter.tenant, letter.event_type):
@@ -228,7 +237,7 @@ def check_tenant(actor: str, letter: DeadLetterView | DeliveryView) -> None:
 
 
 class _Look:
-    """One pass over a selection's dead letters, which counts and collects what the :class:`Survey` says."""
+    """Builds a :class:`Survey` in one pass over the selected dead letters."""
 
     def __init__(self, ledger: Ledger, tx: Tx, selection: Selection, actor: str, besides: int, unpaused: bool) -> None:
         self.tx, self.selection, self.actor, self.besides = tx, selection, actor, besides
@@ -244,19 +253,19 @@ class _Look:
         self.event_types: dict[str, None] = {}
         self.causes: dict[str, None] = {}
         self.handlers: dict[str, set[str]] = {}
-        """Of what goes again, by destination."""
+        """Handlers of eligible deliveries, by destination."""
         self.died: dict[str, int] = {}
-        """When the newest of it died, by destination."""
+        """Time of the newest eligible dead letter, by destination."""
         self.versioned = bool(tx.rows(sql("workers_versioned"))[0][0])
         self.failed_in: dict[str, set[str | None]] = {}
         """Versions of the application in which each handler's deliveries failed last."""
         self.doubted: dict[str, int] = {}
-        """Destinations of what goes again and may have taken effect: when the first of it was accepted."""
+        """Earliest enqueue time of an eligible delivery that may have taken effect, by destination."""
         self.seqs: set[int] = set()
-        """Of deliveries that are named: those that are dead."""
+        """Seqs of the explicitly listed deliveries that are dead letters."""
         self.letters: list[tuple[int, int, bool]] = []
         self.named: list[tuple[str, int, bool]] = []
-        """The same by their deliveries' IDs and generations."""
+        """The entries of ``letters``, identified by delivery ID and generation."""
         self.applied: list[str] = []
         self.returning = 0
         self.sample: dict[str, str] = {}
@@ -290,9 +299,9 @@ class _Look:
             self._add(seq, letter, returns.get(seq, letter.generation), elsewhere=seq in elsewhere)
 
     def _returns(self, page: Sequence[tuple[int, DeadLetterView]]) -> dict[int, int]:
-        """How often deliveries were brought back and attempted, for those that may have reached the limit.
+        """Count earlier replays of the deliveries that may have reached the replay limit.
 
-        A return does not count if its release was halted or ended before an attempt.
+        A replay does not count if it was halted or ended before the delivery was attempted.
         """
         often = [seq for seq, letter in page if letter.generation >= self.selection.generations]
         if not often:
@@ -300,7 +309,7 @@ class _Look:
         return dict.fromkeys(often, 0) | dict(self.tx.rows(sql("redrive_returns"), (int_array(self.tx, often),)))
 
     def _add_not_dead(self) -> None:
-        """Count the deliveries that the selection names and that are not dead."""
+        """Count the explicitly listed deliveries that are not dead letters."""
         for why, view in not_dead(self.tx, self.selection, self.seqs):
             self.why[why] += 1
             if view is not None:
@@ -313,7 +322,7 @@ class _Look:
     def _result(self) -> Survey:
         groups = sorted(self.counts.items(), key=lambda item: (-item[1]["matches"], item[0]))
         recognise = set[str]()
-        if not isinstance(self.actor, Actor) or self.actor.event_types is None:  # it is counted over all events
+        if not isinstance(self.actor, Actor) or self.actor.event_types is None:  # the data covers all event types
             recognise = {to for to, since in self.doubted.items() if registry.recognised(self.tx, to, since)}
         died = tuple(self._died())
         return Survey(
@@ -338,7 +347,7 @@ class _Look:
         )
 
     def _add(self, seq: int, letter: DeadLetterView, returns: int, *, elsewhere: bool) -> None:
-        """Judge one dead letter, and count it with those that come back or with those that are left out."""
+        """Count one dead letter as eligible or excluded."""
         check_tenant(self.actor, letter)
         self.tenants.setdefault(letter.tenant)
         self.event_types.setdefault(letter.event_type or "")
@@ -386,6 +395,6 @@ class _Look:
             yield Died(destination, self._name(destination), newest_at, failed_in)
 
     def _name(self, destination: str) -> str:
-        """What tells a destination from every other; for jobs that name none, their handlers."""
+        """Return a destination's unique display name, or the handler names for jobs without a destination."""
         handlers = sorted(self.handlers.get(destination, ()))
         return self.names.get(destination, destination) or f"handler {', '.join(handlers)}"

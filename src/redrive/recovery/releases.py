@@ -1,5 +1,7 @@
-"""Releasing the deliveries of a plan: people start, halt, resume and end it, and any process takes it further, a step
-(``recovery/steps.py``) at a time. Workers do so in the background, and so does whoever watches a release.
+"""Running replay plans.
+
+Operators start, halt, resume and end a replay. Workers, and any process that watches the replay, advance it one
+transaction at a time (see ``steps.py``).
 """
 
 from __future__ import annotations
@@ -35,12 +37,12 @@ from redrive.recovery.steps import LOOK_S, halt, set_state, step, take_back
 _LOCKED_S: Final = 1.0
 """How long a halt waits for deliveries that other transactions have locked."""
 _AGAIN_S: Final = 0.02
-"""How long it waits between two tries."""
+"""Seconds between attempts to withdraw locked deliveries."""
 
 
 @dataclass(frozen=True, slots=True)
 class Reason(Record):
-    """Why some of a redrive's deliveries failed again or were skipped."""
+    """The number of deliveries in a replay that failed again or were skipped for one reason."""
 
     state: str
     why: str
@@ -49,19 +51,28 @@ class Reason(Record):
 
 
 class Releases:
-    """Methods block; from a coroutine use ``to_thread``."""
+    """Start, halt and monitor replays. Available as ``app.releases``.
+
+    Methods block. In a coroutine, call them with ``asyncio.to_thread``.
+    """
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
-    # What people decide.
+    # Operator actions
 
     def start(self, redrive_id: str, *, actor: str = "library", attended: bool = False) -> RedriveView:
-        """Begin to release a plan. Raises :class:`Conflict` for one that still has to be approved, or that is over, and
-        :class:`Forbidden` in a job's code.
+        """Start a planned replay.
 
-        What was brought back before and failed again is refused, too, where nothing shows a change since; but not if it
-        is ``attended``: a person has decided that it may go once more.
+        Args:
+            redrive_id: Replay ID (``rdr_...``).
+            actor: User to authorize and record in the audit log.
+            attended: A person has confirmed this replay. Without it, deliveries that failed in an earlier replay
+                require evidence of a fix, such as a successful destination test.
+
+        Raises:
+            Conflict: The plan needs approval or evidence of a fix, or is no longer in the ``planned`` state.
+            Forbidden: The caller is a job handler or lacks the operator role.
         """
         check_person()
         self._check_mended(redrive_id, actor, attended)
@@ -84,16 +95,32 @@ class Releases:
         return self._ledger.transact_sync(operation, "operator")
 
     def halt(self, redrive_id: str, *, reason: str, actor: str = "library") -> RedriveView:
-        """Halt a release: when this returns, nothing more of it starts. What was not attempted is dead again, as it was
-        before. What was attempted goes on, retries included.
+        """Halt a replay, so that no more of its deliveries start after this call returns.
+
+        Deliveries not yet attempted become dead letters again. Deliveries already attempted continue, including their
+        retries.
+
+        Args:
+            redrive_id: Replay ID.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+
+        Raises:
+            Conflict: The replay is not running.
         """
         check_reason(reason)
         self._take_back({redrive_id: self._stop(redrive_id, reason, actor)})
         return self._ledger.read_sync(lambda tx: redrives.found(tx, redrive_id))
 
     def halt_all(self, *, reason: str, actor: str = "library") -> list[str]:
-        """Halt every release; returns their IDs. Raises :class:`LedgerBusy` if one could not be halted, once all others
-        are.
+        """Halt every running replay that the actor may access, and return their IDs.
+
+        Args:
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+
+        Raises:
+            LedgerBusy: A replay could not be halted. The others are halted before this is raised.
         """
         check_reason(reason)
         halted: dict[str, set[int]] = {}
@@ -103,7 +130,7 @@ class Releases:
                 try:
                     halted[redrive_id] = self._stop(redrive_id, reason, actor)
                 except (Conflict, NotFound):
-                    continue  # it has ended, or somebody else was quicker; or it is of others' work
+                    continue  # already ended or halted, or outside the actor's scope
                 except LedgerBusy as exc:
                     busy = exc
         self._take_back(halted)
@@ -112,7 +139,7 @@ class Releases:
         return list(halted)
 
     def _stop(self, redrive_id: str, reason: str, actor: str) -> set[int]:
-        """Halt one; returns the seqs of its deliveries that other transactions have locked."""
+        """Halt one replay and return the seqs of its deliveries that other transactions have locked."""
 
         def operation(tx: Tx, now: int) -> set[int]:
             view = self._locked(tx, redrive_id, actor)
@@ -123,10 +150,9 @@ class Releases:
         return self._ledger.transact_sync(operation, "operator")
 
     def _take_back(self, stopped: Mapping[str, set[int]]) -> None:
-        """Withdraw deliveries that were locked when their release was halted or ended, and that a worker has since
-        returned unstarted.
+        """Withdraw deliveries that were locked when their replay stopped and that a worker then returned unstarted.
 
-        Tries for a second: a longer lock belongs to a handler that has started.
+        Gives up after one second, because a longer lock means that the handler has started.
         """
         locked, end = {one: seqs for one, seqs in stopped.items() if seqs}, time.monotonic() + _LOCKED_S
         while locked and time.monotonic() < end:
@@ -145,8 +171,18 @@ class Releases:
         rate: Rate | None = None,
         attended: bool = False,
     ) -> RedriveView:
-        """Go on with a halted release, at another ``rate`` if one is given: a new canary goes first, and only what goes
-        out from now on can halt it. Raises as :meth:`start`; and for one whose approval has expired.
+        """Resume a halted replay with a new canary batch. Earlier failures no longer count toward an automatic halt.
+
+        Args:
+            redrive_id: Replay ID.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            rate: New rate, at most the planned rate. None keeps the current rate.
+            attended: See :meth:`start`.
+
+        Raises:
+            Conflict: The replay is not halted, its approval has expired, or it needs evidence of a fix.
+            Forbidden: The caller is a job handler or lacks the operator role.
         """
         check_person()
         check_reason(reason)
@@ -171,7 +207,17 @@ class Releases:
         return self._ledger.transact_sync(operation, "operator")
 
     def set_rate(self, redrive_id: str, rate: Rate, *, reason: str, actor: str = "library") -> RedriveView:
-        """Go slower, or faster again: never faster than was planned."""
+        """Change a replay's rate.
+
+        Args:
+            redrive_id: Replay ID.
+            rate: New rate.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+
+        Raises:
+            Conflict: The rate exceeds the planned rate, or the replay has ended.
+        """
         check_reason(reason)
 
         def operation(tx: Tx, now: int) -> RedriveView:
@@ -186,7 +232,16 @@ class Releases:
         return self._ledger.transact_sync(operation, "operator")
 
     def end(self, redrive_id: str, *, reason: str, actor: str = "library") -> RedriveView:
-        """End a redrive: what was not attempted stays dead, and other plans may bring it back."""
+        """End a replay permanently. Deliveries not yet attempted stay dead letters, available to other plans.
+
+        Args:
+            redrive_id: Replay ID.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+
+        Raises:
+            Conflict: The replay has already ended.
+        """
         check_reason(reason)
 
         def operation(tx: Tx, now: int) -> set[int]:
@@ -202,7 +257,7 @@ class Releases:
         return self._ledger.read_sync(lambda tx: redrives.found(tx, redrive_id))
 
     def going_out(self, *, actor: str = "library") -> Sequence[RedriveView]:
-        """What is released now, as far as an actor may see it, the oldest first."""
+        """List the running replays that ``actor`` may access, oldest first."""
 
         def query(tx: Tx) -> list[RedriveView]:
             live = [text_id for text_id, state in tx.rows(sql("redrive_live")) if state == State.RELEASING]
@@ -211,7 +266,7 @@ class Releases:
         return self._ledger.read_sync(query)
 
     def reasons(self, redrive_id: str) -> Sequence[Reason]:
-        """Why deliveries failed again or were skipped, the most frequent reason first."""
+        """Count a replay's failed and skipped deliveries by reason, most frequent first."""
 
         def query(tx: Tx) -> list[Reason]:
             steady(tx)
@@ -221,7 +276,7 @@ class Releases:
         return self._ledger.read_sync(query)
 
     def canary(self, redrive_id: str) -> Mapping[str, int]:
-        """What became of those that went first, by state: how many are ``delivered``, ``failed``, ..."""
+        """Count the deliveries in a replay's canary batch by state, such as ``delivered`` or ``failed``."""
 
         def query(tx: Tx) -> dict[str, int]:
             view = redrives.found(tx, redrive_id)
@@ -252,16 +307,16 @@ class Releases:
             )
         tx.run(sql("redrive_pace"), (view.number, str(rate), rate.interval_ns))
 
-    # What any process does.
+    # Background processing
 
     def run(self, stop: threading.Event) -> None:
-        """Take every release further, until nothing of any is left to do or ``stop`` is set."""
+        """Advance all active replays until none is left or ``stop`` is set."""
         pause, rests = 0.0, dict[tuple[str, str], float]()
         while not stop.wait(pause):
             live = self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
             if not live:
                 return
-            # One that has just begun or was resumed is not in ``rests``, and is taken further at once.
+            # A newly started or resumed replay is not in ``rests``, so it advances immediately.
             rests = {(one, state): rests.get((one, state), 0.0) - pause for one, state in live}
             rests |= {one: self.step(one[0]) for one, left in rests.items() if left <= 0.0}
             pause = min(LOOK_S, *rests.values())
@@ -269,8 +324,13 @@ class Releases:
     def watch(
         self, redrive_id: str, *, stop: threading.Event, wait_s: float, seen: Callable[[RedriveView], None]
     ) -> RedriveView:
-        """Take a release further until it is over or halted, ``stop`` is set, or nothing has gone out for ``wait_s``
-        seconds. ``seen`` is called with how far it is.
+        """Advance a replay until it finishes or halts, and return its latest state.
+
+        Args:
+            redrive_id: Replay ID.
+            stop: Event that makes the call return early.
+            wait_s: Return after this many seconds without a newly queued delivery.
+            seen: Called with the replay's state after each step.
         """
         end = time.monotonic() + wait_s
         released = -1
@@ -286,13 +346,15 @@ class Releases:
             stop.wait(min(pause, LOOK_S, max(0.0, end - time.monotonic())))
 
     def step(self, redrive_id: str) -> float:
-        """Take one release a transaction further; returns the seconds until there is more to do."""
+        """Advance a replay by one transaction and return the seconds until the next step is due."""
         return self._ledger.transact_sync(lambda tx, now: step(tx, now, redrive_id), "operator")
 
 
 def _as_planned(tx: Tx, view: RedriveView) -> bool:
-    """Whether the items still have the plan's digest. If retention has taken one, that cannot be told, and it is True:
-    triggers let nobody change items, and the missing one is skipped when its turn comes.
+    """Return whether the plan's items still match its digest.
+
+    Return True if ledger retention has deleted an item, since the digest cannot be recomputed. This is safe because
+    triggers prevent changes to items, and the missing item is skipped.
     """
     letters: list[tuple[str, int, bool]] = []
     for items in redrives.planned_items(tx, view.number, 10_000):

@@ -1,6 +1,6 @@
-"""The rules for plans: those of the configuration, and what an admin has set on the ledger for everybody.
+"""Effective replay rules: the configuration plus the approval threshold set by an admin.
 
-The latter is stored in the audit alone: its newest entry holds, so that nobody changes it unseen.
+The threshold is stored only in the audit log, where the newest entry applies, so it cannot change without a record.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
 
 RULES: Final = "recovery.rules"
-"""The action of the entries, and what they are about."""
+"""Action and target of the audit entries that store the threshold."""
 
 
 def in_force(tx: Tx, configured: RecoveryRules) -> RecoveryRules:
-    """The configured rules, with what the ledger says in place of theirs."""
+    """Return the configured rules with the ledger's approval threshold, if one is set."""
     newest = tx.rows(sql("audit_newest"), (RULES, RULES, 0))
     if not newest:
         return configured
@@ -39,8 +39,11 @@ def approve_over(
     actor: str,
     seen: RecoveryRules | None = None,
 ) -> None:
-    """Set from how many deliveries on a plan has to be approved. Raises :class:`~redrive.errors.Forbidden`, and
-    :class:`~redrive.errors.Conflict` if it is not as in the rules that were ``seen``.
+    """Require approval for plans with more than ``most`` deliveries.
+
+    Raises:
+        Forbidden: The actor is not an unrestricted admin.
+        Conflict: The current threshold differs from ``seen``.
     """
     check_reason(reason)
     check_label(actor, "actor")

@@ -1,7 +1,7 @@
-"""One step of a release: a transaction that records what has ended, releases more, and halts or ends the release.
+"""The replay step: one transaction that records outcomes, queues more deliveries, and halts or completes the replay.
 
-A release is one row that says how far it is. A step locks that row, so a process that dies loses nothing, and nothing
-goes out twice.
+Each step locks the single row that stores the replay's progress, so a crash loses nothing and no delivery is queued
+twice.
 """
 
 from __future__ import annotations
@@ -27,18 +27,18 @@ from redrive.ledger.tx import Tx, int_array
 from redrive.recovery.plans import audit_facts, why_not_again
 
 ENGINE: Final = "redrive"
-"""Who has decided what redrive decides itself, as when a release halts itself."""
+"""Actor name recorded for automatic actions, such as halting a failing replay."""
 _AT_ONCE: Final = 200
-"""How many deliveries one transaction releases, and of how many others it records the end."""
+"""Maximum number of deliveries queued, and of outcomes recorded, per transaction."""
 LOOK_S: Final = 0.5
-"""How often to look what became of the deliveries under way, while others wait to go out."""
+"""Seconds between checks for outcomes while deliveries remain to be queued."""
 _REST_S: Final = 5.0
-"""... and when none is left to go out."""
+"""Seconds between checks for outcomes after all deliveries are queued."""
 _STOPPED: Final = (State.HALTED, State.ENDED)
 
 
 def step(tx: Tx, now: int, redrive_id: str) -> float:
-    """Take a release one transaction further; returns the seconds until there is more to do."""
+    """Advance a replay and return the seconds until the next step is due."""
     view = redrives.locked(tx, redrive_id)
     progress, resumed_from, reached, looked = redrives.settle(tx, now, view, _AT_ONCE)
     lately = progress.since(*resumed_from)
@@ -50,28 +50,28 @@ def step(tx: Tx, now: int, redrive_id: str) -> float:
         tx.run(sql("redrive_progress"), (view.number, full_ns, reached, *counts, *resumed_from))
     _conclude(tx, now, view, progress, lately)
     if view.state in _STOPPED and progress.under_way and any(_count_unstarted(tx, view)):
-        take_back(tx, now, redrive_id=redrive_id)  # a worker gave it back when it was halted
+        take_back(tx, now, redrive_id=redrive_id)  # a worker returned a delivery unstarted after the halt
     return 0.0 if looked == _AT_ONCE else pause
 
 
 class _Released(NamedTuple):
-    """How far a release is once more of it has gone out."""
+    """A replay's progress after queuing a batch."""
 
     progress: Progress
     reached: int
     full_ns: int
-    """When its rate's bucket is full again."""
+    """Time at which the rate limit's token bucket is full again."""
     pause_s: float
-    """How long until the next may go."""
+    """Seconds until the next batch may be queued."""
 
 
 def _release_more(tx: Tx, now: int, view: RedriveView, progress: Progress, lately: Progress, reached: int) -> _Released:
-    """Release as many more as the canary, the rate and those under way allow."""
+    """Queue as many deliveries as the canary, the rate limit and the replay's backlog allow."""
     full_ns, pause = view.full_ns, LOOK_S
     interval, burst = view.pace.interval_ns, view.pace.default_burst
     tokens = gates.tokens(full_ns, interval, burst, now)
     unstarted, held = _count_unstarted(tx, view) if progress.under_way else (0, 0)
-    # What an operator holds is not part of the canary: another goes first in its place.
+    # A delivery held by an operator does not count toward the canary batch, so another one replaces it.
     out = lately._replace(released=lately.released - held)
     most = may_go(progress, out, view.canary, view.pace, unstarted)
     going = 0 if fails_too_often(lately, view.canary, view.halt_percent) else min(tokens, most, _AT_ONCE)
@@ -89,7 +89,7 @@ def _release_more(tx: Tx, now: int, view: RedriveView, progress: Progress, latel
 
 
 def _conclude(tx: Tx, now: int, view: RedriveView, progress: Progress, lately: Progress) -> None:
-    """Halt or end the release where that follows from how far it is."""
+    """Complete the replay if all its deliveries have finished, or halt it if too many have failed."""
     if view.state not in (State.RELEASING, State.HALTED):
         return
     if not progress.to_go:
@@ -103,9 +103,9 @@ def _conclude(tx: Tx, now: int, view: RedriveView, progress: Progress, lately: P
 
 
 def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[tuple[int, int, int]]) -> int:
-    """Bring back those that are still dead as planned, each as its next generation; returns how many."""
+    """Requeue each still eligible dead letter as its delivery's next generation, and return the count."""
     standing = {(one.letter, one.seq): one for one in redrives.lock_letters(tx, [letter for letter, _, _ in rows])}
-    # A redrive that has halted keeps what it has yet to release, and of two that run the earlier releases it.
+    # A halted replay keeps its claim on unsent deliveries. Between two running replays, the older one wins.
     elsewhere = {
         seq
         for seq, other, state in redrives.others(tx, now, view.number, [seq for _, seq, _ in rows])
@@ -144,25 +144,24 @@ def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[tuple[int, int, 
 
 
 def _count_unstarted(tx: Tx, view: RedriveView) -> tuple[int, int]:
-    """How many released deliveries wait for their first attempt; and how many an operator holds, of those that went out
-    since the last decision.
-    """
+    """Return (deliveries awaiting a first attempt, operator-held deliveries queued since the last state change)."""
     ((unstarted, held),) = tx.rows(sql("redrive_unstarted"), (view.number, view.decided_at or 0))
     return unstarted, held
 
 
 def take_back(tx: Tx, now: int, *, redrive_id: str) -> set[int]:
-    """Withdraw what a halted or ended release has let out and a worker has returned unstarted since. Returns the seqs
-    of those that other transactions have locked.
+    """Withdraw a halted or ended replay's deliveries that workers returned unstarted.
+
+    Return the seqs of those that other transactions have locked.
     """
     view = redrives.locked(tx, redrive_id)
     if view.state not in _STOPPED:
-        return set()  # somebody has resumed it
+        return set()  # resumed in the meantime
     return halting.withdraw(tx, now, view, view.state, view.decided_by or ENGINE, view.decided_why or "")
 
 
 def halt(tx: Tx, now: int, view: RedriveView, actor: str, reason: str) -> set[int]:
-    """Halt a release; returns the seqs of its deliveries that other transactions have locked."""
+    """Halt a replay and return the seqs of its deliveries that other transactions have locked."""
     set_state(tx, now, view, State.HALTED, actor, reason, "redrive.halt")
     return halting.withdraw(tx, now, view, State.HALTED, actor, reason)
 
@@ -177,7 +176,7 @@ def set_state(
     action: str,
     rate: Rate | None = None,
 ) -> None:
-    """Write down a decision about a redrive, also in the audit."""
+    """Change a replay's state and record the change in the audit log."""
     tx.run(sql("redrive_decide"), (view.number, state, now, str(actor), reason))
     before = audit_facts(digest=view.digest, state=view.state, rate=view.pace)
     after = audit_facts(digest=view.digest, state=state, rate=rate or view.pace)
