@@ -95,12 +95,12 @@ class Tokens:
         check_label(name, "name")
         chosen = None if tenants is None else tuple(sorted({check_label(one, "tenant") for one in tenants}))
         types = None if event_types is None else tuple(sorted({EventFilter.parse(one).text for one in event_types}))
-        permit(actor, Role.ADMIN, "make tokens", *((None,) if chosen is None else chosen))
+        permit(actor, Role.ADMIN, "create tokens", *((None,) if chosen is None else chosen))
         if chosen == () or types == ():
             param = "tenants" if chosen == () else "event_types"
-            raise InvalidInput(f"a token for no {param[:-1].replace('_', ' ')} opens nothing", param=param)
+            raise InvalidInput(f"a token must allow at least one {param[:-1].replace('_', ' ')}", param=param)
         if lasts_us <= 0:
-            raise InvalidInput("a token lasts for some time", param="lasts")
+            raise InvalidInput("a token's lifetime must be greater than zero", param="lasts")
 
         def operation(tx: Tx, now: int) -> tuple[str, TokenView]:
             secret, token_id = _insert(tx, now, "token", (name, role, chosen, types), now + lasts_us, actor)
@@ -133,7 +133,7 @@ class Tokens:
         def operation(tx: Tx, now: int) -> TokenView:
             rows = tx.rows(sql("token_list"), (token_id.strip().lower(),))
             if not rows:
-                raise NotFound(f"no token {token_id}", param="id", hint="redrive token list shows them")
+                raise NotFound(f"no token {token_id}", param="id", hint="see: redrive token list")
             view = TokenView.from_row(rows[0])
             if tx.run(sql("token_revoke"), (view.id, now, str(actor))):
                 append_audit(tx, now, actor, "token.revoked", f"token {view.actor}", reason)
@@ -162,7 +162,9 @@ class Tokens:
             tx.run(sql("token_prune"), (now - SESSION,))
             number, kind, name, role, tenants, event_types, expires_at, _ = _good(tx, now, secret, ("token", "link"))
             if kind == "link" and not tx.run(sql("token_use"), (number, now, name)):
-                raise Unauthenticated("that link was used already", param="token", hint="make a token")
+                raise Unauthenticated(
+                    "the link was already used", param="token", hint="create a token: redrive token create"
+                )
             ends = now + SESSION if kind == "link" else min(now + SESSION, expires_at)
             parent = number if kind == "token" else None
             whose = (name, Role.read(role), _read(tenants), _read(event_types))
@@ -229,14 +231,14 @@ def _good(tx: Tx, now: int, secret: str, kinds: Sequence[str]) -> Any:
     """Return the row for a currently valid secret, or raise :class:`Unauthenticated`."""
     rows = tx.rows(sql("token_find"), (_digest(secret),))
     if not rows or rows[0][1] not in kinds:
-        raise Unauthenticated("nobody has this token", param="token", hint="make one: redrive token create")
+        raise Unauthenticated("unknown token", param="token", hint="create a token: redrive token create")
     _, kind, *_, expires_at, ended_at = rows[0]
     if ended_at is not None:
-        how = "was used already" if kind == "link" else "was revoked"
-        raise Unauthenticated(f"that {kind} {how}", param="token", hint="make another one: redrive token create")
+        how = "was already used" if kind == "link" else "was revoked"
+        raise Unauthenticated(f"the {kind} {how}", param="token", hint="create a new token: redrive token create")
     if expires_at <= now:
         ran_out = iso(expires_at)[:16].replace("T", " ")
         raise Unauthenticated(
-            f"that {kind} ran out on {ran_out}", param="token", hint="make another one: redrive token create"
+            f"the {kind} expired on {ran_out}", param="token", hint="create a new token: redrive token create"
         )
     return rows[0]

@@ -14,23 +14,34 @@ from redrive.ledger.tables.audit import AuditEntry
 REFUSED: Final = "access.refused"
 """Audit action for a denied request. The entry's target is the attempted action."""
 _DID: Final = {
-    REFUSED: "was refused: {}",
+    REFUSED: "was denied: {}",
     "destination.add": "added {}",
     "destination.change": "changed {}",
     "destination.enable": "enabled {}",
     "destination.disable": "disabled {}",
-    "delivery.cancel_requested": "asked to cancel {}",
+    "delivery.cancel_requested": "requested cancellation of {}",
     "gate.paused": "paused {}",
     "gate.resumed": "resumed {}",
     "gate.unblocked": "unblocked {}",
     "limit.set": "limited {}",
     "limit.cleared": "cleared the limits of {}",
     "event_type.schema": "changed the schema of {}",
-    "retention.purged": "took what was past its time",
-    "recovery.rules": "changed which plans a second person has to approve",
+    "retention.purged": "deleted records past their retention period",
+    "recovery.rules": "changed the replay approval threshold",
     "clock.repaired": "set the ledger's clock back",
 }
 """Description templates by action. Other actions use their last segment as the verb, as in ``delivery.held``."""
+_REPLAY_VERBS: Final = {
+    "plan": "planned",
+    "approve": "approved",
+    "reject": "rejected",
+    "start": "started",
+    "halt": "halted",
+    "resume": "resumed",
+    "rate": "changed the rate of",
+    "end": "ended",
+    "done": "completed",
+}
 _TIMES: Final = frozenset({"max_age", "base", "cap", "floor", "retry_after_cap", "duration_us"})
 """Fields whose values are durations in microseconds."""
 _LONGEST: Final = 300
@@ -79,15 +90,15 @@ def _did(entry: AuditEntry, names: Mapping[str, str], before: Any, after: Any) -
     if entry.action in _DID:
         return _DID[entry.action].format(target)
     if noun == "redrive":
-        return f"redrive {verb} {target}"
+        return f"{_REPLAY_VERBS.get(verb, verb)} replay {target}"
     noun = noun.replace("_", " ")
     return f"{verb.replace('_', ' ')} {target if target.startswith(noun) else f'{noun} {target}'}"
 
 
 def _changed(action: str, before: Any, after: Any) -> str:
     if action == "gate.paused" and isinstance(after, dict):
-        until = f"until {after.get('until') or 'somebody resumes'}"
-        return until + (", ages stand still" if after.get("age") == "stop" else "")
+        until = f"until {after.get('until') or 'resumed'}"
+        return until + (", deliveries do not expire" if after.get("age") == "stop" else "")
     if action == "gate.resumed" and isinstance(before, dict):
         until = f" until {before['until']}" if before.get("until") else ""
         return f"was paused by {before.get('placed_by')}{until}"

@@ -85,7 +85,7 @@ class History:
                 if any(group["destination"] == destination_id for group in view.shown.get("groups", ())):
                     found += _decided(tx, view.id)
             if len(views) == LATELY:
-                text = f"of redrives, the latest {LATELY} of the ledger were looked at: redrive plan list"
+                text = f"only the latest {LATELY} replays were searched; see: redrive plan list"
                 found.append(TimelineEntry(views[-1].created_at, "cut", text, {"told": LATELY}))
             return sorted(found, key=lambda each: each.at)
 
@@ -107,7 +107,7 @@ class History:
             ]
             told = sorted([*_decided(tx, view.id), *ended], key=lambda each: each.at)
             if view.selected > MOST:
-                text = f"the first {MOST} of {view.selected:,} deliveries are told here: redrive plan items {view.id}"
+                text = f"showing the first {MOST} of {view.selected:,} deliveries; see: redrive plan items {view.id}"
                 told.append(TimelineEntry(told[-1].at, "cut", text, {"told": MOST, "selected": view.selected}))
             return told
 
@@ -129,7 +129,7 @@ def _died(tx: Tx, destination_id: str) -> Iterator[TimelineEntry]:
     """Yield a destination's latest dead letters in any state, with a notice if the list is truncated."""
     page = search.search_dead(tx, DeadFilter(destination=destination_id, state=None), None, LATELY)
     if page.next is not None:
-        text = f"of dead letters, the latest {LATELY} are told here: redrive dead list --destination {destination_id}"
+        text = f"showing the latest {LATELY} dead letters; see: redrive dead list --destination {destination_id}"
         yield TimelineEntry(page.items[-1].died_at, "cut", text, {"told": LATELY})
     for letter in page.items:
         last = letter.category if letter.last_status is None else f"{letter.category} {letter.last_status}"
@@ -138,7 +138,7 @@ def _died(tx: Tx, destination_id: str) -> Iterator[TimelineEntry]:
 
 
 def _name(delivery_id: bytes | None) -> str:
-    return "a delivery that retention has taken" if delivery_id is None else to_text("dlv", bytes(delivery_id))
+    return "a delivery since deleted by ledger retention" if delivery_id is None else to_text("dlv", bytes(delivery_id))
 
 
 def _until(at: int | None) -> str:

@@ -70,7 +70,7 @@ class Limits:
             check_reason(reason)
         if not changes:
             raise InvalidInput(
-                "nothing to set", param="limit", hint="give a rate, a concurrency, a weight or max_waiting"
+                "nothing to set", param="limit", hint="specify a rate, concurrency, weight or max_waiting"
             )
         if isinstance(changes.get("rate"), str):
             changes["rate"] = Rate.parse(changes["rate"])
@@ -161,7 +161,11 @@ class Limits:
 
 def _check_seen(gate: Gate, seen: Limit | None, now: Limit) -> None:
     if seen not in (None, now):
-        raise Conflict(f"somebody has changed the limit on {gate} meanwhile", param="gate", hint="look at it again")
+        raise Conflict(
+            f"the limit on {gate} was changed by another request",
+            param="gate",
+            hint="review the current limit and try again",
+        )
 
 
 def _check(gate: Gate, actor: str) -> None:

@@ -103,7 +103,7 @@ class Operations:
         with suppress(InvalidInput):
             if mark and mark == self._mark(place):
                 return place
-        raise InvalidInput("not a cursor of this search", param="after", hint="pass what the last page gave as next")
+        raise InvalidInput("invalid cursor for this search", param="after", hint="pass the previous page's next value")
 
     def _mark(self, place: str) -> str:
         """Return the tag for a cursor, or an empty string if its delivery never existed."""
@@ -269,7 +269,7 @@ class Operations:
             raise Conflict(
                 f"delivery {delivery_id} has already ended as {Disposition(disposition).label}",
                 param="id",
-                hint="terminal is final; nothing was changed",
+                hint="only a waiting or running delivery can be cancelled; nothing was changed",
             )
 
         return self._ledger.transact_sync(operation, "operator")
@@ -399,5 +399,5 @@ class Operations:
 
 def _bounded(limit: int) -> int:
     if not 1 <= limit <= MAX_PAGE:
-        raise InvalidInput(f"a page holds 1 to {MAX_PAGE} items", param="limit")
+        raise InvalidInput(f"the page size must be 1 to {MAX_PAGE}", param="limit")
     return limit

@@ -167,7 +167,7 @@ class Pausing:
             if row.disposition != Disposition.WAITING:
                 raise _ended(delivery_id, row)
             if row.hold == Hold.OPERATOR:
-                raise Conflict(f"delivery {delivery_id} is held already{_by(tx, seq, BY_OPERATOR)}", param="id")
+                raise Conflict(f"delivery {delivery_id} is already held{_by(tx, seq, BY_OPERATOR)}", param="id")
             tx.run(sql("hold_one"), (seq, int(Hold.OPERATOR)))
             note(tx, now, seq, "held", row.generation, row.fence, BY_OPERATOR, actor, reason)
             append_audit(tx, now, actor, "delivery.held", target, reason, "waiting", "held")
@@ -179,7 +179,7 @@ class Pausing:
                 raise Conflict(
                     f"delivery {delivery_id} is being attempted",
                     param="id",
-                    hint="hold it once that has ended (--wait 1m waits for it), or cancel it",
+                    hint="pass --wait 1m to hold the delivery when the attempt ends, or cancel the delivery",
                 )
             time.sleep(_LOOK_S)
 
@@ -213,7 +213,7 @@ class Pausing:
                 raise Conflict(
                     f"delivery {delivery_id} is held because its destination is disabled",
                     param="id",
-                    hint=f"it is released when the destination is enabled: redrive destination enable{whose}",
+                    hint=f"enable the destination to remove the hold: redrive destination enable{whose}",
                 )
             if row.hold != Hold.OPERATOR:
                 raise Conflict(f"delivery {delivery_id} is not held", param="id")

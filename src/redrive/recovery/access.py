@@ -35,9 +35,9 @@ def check_person() -> None:
     """Raise :class:`Forbidden` inside a job handler. Jobs may plan a replay, but only a person may start one."""
     if handler := HANDLER.get():
         raise Forbidden(
-            f"handler {handler} cannot release a redrive: that is for a person to decide",
+            f"handler {handler} cannot start or resume a replay; only a person can",
             param="actor",
-            hint="let it plan one, and tell somebody: redrive release start brings it back",
+            hint="create the plan in the handler, then have an operator run: redrive release start",
         )
 
 
@@ -49,9 +49,9 @@ def check_mended(returning: int, unmended: Callable[[], Sequence[str]]) -> None:
     """
     if returning and (same := unmended()):
         raise Conflict(
-            f"{returning:,} of these were brought back before and failed again, and nothing shows that "
+            f"{returning:,} of these deliveries failed again in an earlier replay, and there is no evidence that "
             f"{', '.join(same)} has changed since",
             param="attended",
-            hint="that is for a person to decide, at a terminal or in the console; or show a change first: "
+            hint="confirm the replay at a terminal or in the console, or verify the fix first with: "
             "redrive destination test",
         )

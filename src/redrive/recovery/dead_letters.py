@@ -146,12 +146,12 @@ class Letters:
                 raise Conflict(
                     f"delivery {view.id} {'took effect' if applied else 'may have taken effect'}",
                     param="id",
-                    hint="a corrected payload has a new ID, which its receiver does not recognise: "
-                    + (then if applied else "ask there first, then say --doubts-settled"),
+                    hint="a corrected delivery gets a new ID, so the receiver cannot deduplicate it; "
+                    + (then if applied else "check with the receiver first, then pass --doubts-settled"),
                 )
             made = self._take(tx, now, view, payload)
             if not close_letters(tx, [number], (CORRECTED, now, made, str(actor), reason)):
-                raise Conflict(f"delivery {view.id} was brought back or closed meanwhile", param="id")
+                raise Conflict(f"delivery {view.id} was replayed or closed by another request", param="id")
             append_audit(tx, now, actor, "dead.corrected", view.id, reason, None, json.dumps({"delivery": made}))
             return made
 
@@ -166,7 +166,7 @@ class Letters:
             made = self._ledger.take_own(tx, now, order)[0].deliveries
         if len(made) != 1 or made[0].decided is not Decided.CREATED:
             raise Conflict(
-                f"the destination does not take {view.event_type or view.handler} as before",
+                f"the destination no longer accepts {view.event_type or view.handler}",
                 param="id",
                 hint="nothing was changed; see: redrive destination show",
             )
@@ -185,9 +185,9 @@ def _look(tx: Tx, selection: Selection, actor: str) -> Seen:
     if selection.deliveries and not found:
         why = Counter(why.value.replace("_", " ") for why, _ in not_dead(tx, selection, found))
         raise NotFound(
-            f"nothing that was named is dead: {', '.join(f'{count:,} {what}' for what, count in why.items())}",
+            f"no listed delivery is a dead letter: {', '.join(f'{count:,} {what}' for what, count in why.items())}",
             param="id",
-            hint="what became of one: redrive timeline ID",
+            hint="to see a delivery's history, run: redrive timeline ID",
         )
     if not found:
         check_names(tx, selection, actor)

@@ -95,11 +95,11 @@ def _newer_code(
     if now and then and None not in now | then:
         failed = ", ".join(sorted(map(str, then)))
         if now & then:
-            return Evidence("deployed", False, f"{handler} still runs in a version in which they failed: {failed}")
+            return Evidence("deployed", False, f"{handler} still runs in a version in which it failed: {failed}")
         runs = ", ".join(sorted(map(str, now)))
-        return Evidence("deployed", True, f"{handler} now runs in version {runs}; they failed in {failed}")
+        return Evidence("deployed", True, f"{handler} now runs in version {runs}; it failed in {failed}")
     started = max((worker.started_at for worker in knowing), default=0)
     if started <= since:
         return None
-    text = f"a worker that executes {handler} started at {utc(started)}, perhaps with newer code"
+    text = f"a worker that executes {handler} started at {utc(started)}, possibly with newer code"
     return Evidence(RESTARTED, True, text)

@@ -38,7 +38,7 @@ _CHUNK: Final = 2000
 """Number of items written per transaction, so that other writers are not blocked for long."""
 _ABANDONED: Final = HOUR
 """Age at which a partly written plan is assumed to belong to a crashed process."""
-_RESUME_FIRST: Final = "resume it first: a plan's first deliveries show whether it works, and none goes out now"
+_RESUME_FIRST: Final = "resume the paused work first; the replay's canary batch cannot be sent during a pause"
 _DIGEST: Final = 4
 """Minimum length of the digest prefix in an approval."""
 
@@ -206,25 +206,29 @@ class Plans:
         if not found.selected:
             why = ", ".join(f"{count:,} {name.replace('_', ' ')}" for name, count in found.left_out.items())
             raise InvalidInput(
-                "nothing would come back" + (f"; left out: {why}" if why else ""),
+                "no dead letters to replay" + (f"; excluded: {why}" if why else ""),
                 param="selection",
-                hint=_RESUME_FIRST if LeftOut.PAUSED in found.left_out else "redrive dead count shows what there is",
+                hint=_RESUME_FIRST if LeftOut.PAUSED in found.left_out else "see: redrive dead count",
             )
-        permit(actor, Role.OPERATOR, "plan a redrive")
+        permit(actor, Role.OPERATOR, "plan a replay")
         role = role_of(actor)
         if selection.generations > MAX_GENERATIONS and role < Role.ADMIN:
-            raise Forbidden(f"only an admin may bring work back more than {MAX_GENERATIONS} times", param="generations")
+            raise Forbidden(
+                f"only an admin may replay a delivery more than {MAX_GENERATIONS} times", param="generations"
+            )
         if len(found.tenants) > 1 and role < Role.APPROVER:
-            raise Forbidden("an operator brings back the work of one tenant at a time", param="tenant")
+            raise Forbidden("an operator may only replay one tenant at a time", param="tenant")
         ceiling = self._rules.ceiling(role)
         if ceiling is not None and found.selected > ceiling.deliveries:
-            raise Forbidden(f"an {role.label} may bring back {ceiling.deliveries:,} at a time", param="selection")
+            raise Forbidden(
+                f"an {role.label} may replay at most {ceiling.deliveries:,} deliveries at a time", param="selection"
+            )
         if ceiling is not None and pacing.rate.interval_ns < ceiling.rate.interval_ns:
-            raise Forbidden(f"an {role.label} may go as fast as {ceiling.rate}", param="rate")
+            raise Forbidden(f"the maximum replay rate for an {role.label} is {ceiling.rate}", param="rate")
         causes = sorted(self._rules.proof_for & set(found.causes))
         if causes and (same := found.without_change(restart_counts=True)):
             raise Conflict(
-                f"nothing shows that {', '.join(same)} has changed since these died ({', '.join(causes)})",
+                f"no evidence that {', '.join(same)} has changed since these deliveries failed ({', '.join(causes)})",
                 param="selection",
                 hint="change the destination, deploy the handler, or run redrive destination test first",
             )
@@ -347,15 +351,15 @@ class Plans:
         def operation(tx: Tx, now: int) -> RedriveView:
             view = self._open(tx, now, redrive_id, actor)
             if role_of(actor) < Role.APPROVER:
-                raise Forbidden("approving needs the role approver", param="actor")
+                raise Forbidden("approving a plan requires the approver role", param="actor")
             if is_same_person(actor, view.author):
-                raise Forbidden(f"{actor} has planned it: somebody else has to approve it", param="actor")
+                raise Forbidden(f"{actor} created this plan, so a different user must approve it", param="actor")
             if digest is not None and len(digest) < _DIGEST:
-                raise InvalidInput(f"the digest is too short: give {_DIGEST} characters or more", param="digest")
+                raise InvalidInput(f"the digest is too short; use at least {_DIGEST} characters", param="digest")
             if digest is not None and not view.digest.startswith(digest.lower()):
-                raise Conflict("the plan is not the one that was looked at", param="digest", hint="look at it again")
+                raise Conflict("the digest does not match this plan", param="digest", hint="review the plan again")
             if view.approver is not None:
-                raise Conflict(f"{view.approver} has approved it already", param="id")
+                raise Conflict(f"{view.approver} has already approved this plan", param="id")
             tx.run(sql("redrive_approve"), (view.number, str(actor), now, reason, view.digest))
             bound = audit_facts(
                 digest=view.digest, selected=view.selected, rate=view.rate, expires_at=iso(view.expires_at)
@@ -381,7 +385,7 @@ class Plans:
 
         def operation(tx: Tx, now: int) -> RedriveView:
             view = self._open(tx, now, redrive_id, actor)
-            permit(actor, Role.OPERATOR, "reject a redrive")
+            permit(actor, Role.OPERATOR, "reject a replay")
             tx.run(sql("redrive_decide"), (view.number, State.REJECTED, now, str(actor), reason))
             tx.run(sql("redrive_end"), (view.number, State.REJECTED, now))
             append_audit(tx, now, actor, "redrive.reject", view.id, reason, None, audit_facts(digest=view.digest))
@@ -392,16 +396,20 @@ class Plans:
     def _open(self, tx: Tx, now: int, redrive_id: str, actor: str) -> RedriveView:
         view = visible(actor, redrives.locked(tx, redrive_id))
         if view.standing(now) is not State.PLANNED:
-            raise Conflict(f"the plan is {view.standing(now)}", param="id", hint=f"redrive plan show {view.id}")
+            raise Conflict(
+                f"cannot approve or reject: the plan is {view.standing(now)}",
+                param="id",
+                hint=f"redrive plan show {view.id}",
+            )
         return view
 
 
 def _freeze(tx: Tx, now: int, *, number: int, letters: Sequence[tuple[int, int, bool]]) -> None:
     if redrives.others(tx, now, number, (seq for _, seq, _ in letters)):  # planned since the preview
         raise Conflict(
-            "some of these are in another redrive by now",
+            "some of the selected deliveries are now in another replay",
             param="selection",
-            hint="look at them again; and at that: redrive plan list",
+            hint="preview the selection again; to find the other replay, run: redrive plan list",
         )
     items = json.dumps([(letter, seq, int(doubt)) for letter, seq, doubt in letters])
     tx.run(sql("redrive_items_insert"), (number, items))
@@ -421,7 +429,7 @@ def _letter(tx: Tx, number: int, delivery: str) -> int:
 
 
 def _no_cursor() -> InvalidInput:
-    return InvalidInput("not a cursor of this redrive", param="after", hint="pass what the last page gave as next")
+    return InvalidInput("invalid cursor for this replay", param="after", hint="pass the previous page's next value")
 
 
 def begin_release(tx: Tx, now: int, view: RedriveView, actor: str) -> None:

@@ -69,7 +69,7 @@ class Selection:
             object.__setattr__(self, "filter", replace(self.filter, destination=NO_DESTINATION))
         if self.deliveries is not None:
             if not self.deliveries:
-                raise InvalidInput("no delivery is named", param="deliveries")
+                raise InvalidInput("the list of delivery IDs is empty", param="deliveries")
             object.__setattr__(self, "filter", replace(self.filter, deliveries=self.deliveries))
 
     def as_dict(self) -> dict[str, Any]:
@@ -231,9 +231,13 @@ def check_names(tx: Tx, selection: Selection, actor: str) -> None:
 def check_tenant(actor: str, letter: DeadLetterView | DeliveryView) -> None:
     """Raise :class:`Forbidden` if the actor may not access the delivery's tenant or event type."""
     if isinstance(actor, Actor) and not actor.may_touch(letter.tenant):
-        raise Forbidden("the selection has work of other tenants", param="tenant", hint="choose one of your own")
+        raise Forbidden(
+            "the selection includes deliveries of other tenants",
+            param="tenant",
+            hint="filter by a tenant that you can access",
+        )
     if not sees(actor, letter.tenant, letter.event_type):
-        raise Forbidden("the selection has work of other event types", param="event_type")
+        raise Forbidden("the selection includes event types that you cannot access", param="event_type")
 
 
 class _Look:
@@ -277,9 +281,9 @@ class _Look:
             self._add_page(page)
             if len(self.letters) > MOST:
                 raise InvalidInput(
-                    f"more than {MOST:,} dead letters at once",
+                    f"the selection has more than {MOST:,} dead letters, the maximum for one plan",
                     param="selection",
-                    hint="choose fewer, for example by --since",
+                    hint="narrow the selection, for example with --since",
                 )
         self._add_not_dead()
         return self._result()

@@ -80,15 +80,19 @@ class Releases:
         def operation(tx: Tx, now: int) -> RedriveView:
             view = self._locked(tx, redrive_id, actor)
             if view.standing(now) is not State.PLANNED:
-                raise Conflict(f"the redrive is {view.standing(now)}", param="id", hint=f"redrive plan show {view.id}")
+                raise Conflict(
+                    f"cannot start: the replay is {view.standing(now)}", param="id", hint=f"redrive plan show {view.id}"
+                )
             if view.awaits_approval:
                 raise Conflict(
-                    f"{view.selected:,} deliveries need somebody else's approval",
+                    f"replaying {view.selected:,} deliveries requires a second person's approval",
                     param="id",
                     hint=f"have another person run: redrive plan approve {view.id} --reason ...",
                 )
             if not _as_planned(tx, view):
-                raise Conflict("its items are not those that were planned", param="id", hint="reject it and plan anew")
+                raise Conflict(
+                    "the plan's items do not match its digest", param="id", hint="reject the plan and create a new one"
+                )
             begin_release(tx, now, view, actor)
             return redrives.found(tx, redrive_id)
 
@@ -144,7 +148,7 @@ class Releases:
         def operation(tx: Tx, now: int) -> set[int]:
             view = self._locked(tx, redrive_id, actor)
             if view.state is not State.RELEASING:
-                raise Conflict(f"the redrive is {view.standing(now)}: nothing goes out", param="id")
+                raise Conflict(f"nothing to halt: the replay is {view.standing(now)}", param="id")
             return halt(tx, now, view, actor, reason)
 
         return self._ledger.transact_sync(operation, "operator")
@@ -191,12 +195,12 @@ class Releases:
         def operation(tx: Tx, now: int) -> RedriveView:
             view = self._locked(tx, redrive_id, actor)
             if view.standing(now) is not State.HALTED:
-                raise Conflict(f"the redrive is {view.standing(now)}", param="id")
+                raise Conflict(f"cannot resume: the replay is {view.standing(now)}", param="id")
             if not view.may_resume(now):
                 raise Conflict(
-                    f"{view.approver}'s approval was good until {utc(view.expires_at)}",
+                    f"{view.approver}'s approval expired at {utc(view.expires_at)}",
                     param="id",
-                    hint=f"end it, and plan anew what is left: redrive release end {view.id} --reason ...",
+                    hint=f"end the replay, then create a new plan: redrive release end {view.id} --reason ...",
                 )
             if rate is not None:
                 self._pace(tx, view, rate)
@@ -223,7 +227,7 @@ class Releases:
         def operation(tx: Tx, now: int) -> RedriveView:
             view = self._locked(tx, redrive_id, actor)
             if view.standing(now).over:
-                raise Conflict(f"the redrive is {view.standing(now)}", param="id")
+                raise Conflict(f"cannot change the rate: the replay is {view.standing(now)}", param="id")
             self._pace(tx, view, rate)
             before, after = (audit_facts(digest=view.digest, rate=one) for one in (view.pace, rate))
             append_audit(tx, now, actor, "redrive.rate", view.id, reason, before, after)
@@ -247,7 +251,7 @@ class Releases:
         def operation(tx: Tx, now: int) -> set[int]:
             view = self._locked(tx, redrive_id, actor)
             if view.standing(now).over:
-                raise Conflict(f"the redrive is {view.standing(now)}", param="id")
+                raise Conflict(f"nothing to end: the replay is {view.standing(now)}", param="id")
             set_state(tx, now, view, State.ENDED, actor, reason, "redrive.end")
             others = halting.withdraw(tx, now, view, State.ENDED, actor, reason)
             tx.run(sql("redrive_end"), (view.number, State.ENDED, now))
@@ -297,13 +301,15 @@ class Releases:
 
     def _locked(self, tx: Tx, redrive_id: str, actor: str) -> RedriveView:
         check_label(actor, "actor")
-        permit(actor, Role.OPERATOR, "release anything")
+        permit(actor, Role.OPERATOR, "manage replays")
         return visible(actor, redrives.locked(tx, redrive_id))
 
     def _pace(self, tx: Tx, view: RedriveView, rate: Rate) -> None:
         if rate.interval_ns < view.rate.interval_ns:
             raise Conflict(
-                f"{rate} is faster than the {view.rate} that was planned", param="rate", hint="that takes a new plan"
+                f"{rate} is faster than the planned rate of {view.rate}",
+                param="rate",
+                hint="create a new plan to use a higher rate",
             )
         tx.run(sql("redrive_pace"), (view.number, str(rate), rate.interval_ns))
 

@@ -47,10 +47,14 @@ def approve_over(
     """
     check_reason(reason)
     check_label(actor, "actor")
-    permit(actor, Role.ADMIN, "say who has to approve the plans", None)
+    permit(actor, Role.ADMIN, "change the approval threshold", None)
     before = in_force(tx, configured).approve_over
     if seen is not None and seen.approve_over != before:
-        raise Conflict("who has to approve plans was changed meanwhile", param="approve_over", hint="look at it again")
+        raise Conflict(
+            "the approval threshold was changed by another request",
+            param="approve_over",
+            hint="review the current value and try again",
+        )
     append_audit(tx, now, actor, RULES, RULES, reason, _rule_json(before), _rule_json(most))
 
 
