@@ -287,7 +287,7 @@ def test_a_limit_is_changed_only_as_it_was_looked_at(desk: Desk) -> None:
     assert (late.status_code, late.json()["error"]["code"]) == (412, "changed")
     assert put(first["etag"], "/limits/clear").status_code == 412
     assert ada.get("/limits")["items"][0]["concurrency"] == 3
-    with pytest.raises(Conflict, match="meanwhile"):  # who was quicker than the look before
+    with pytest.raises(Conflict, match="changed"):  # who was quicker than the look before
         desk.night.app.limits.set(Gate(GateKind.DESTINATION, desk.night.ids["hooks"]), seen=Limit(), concurrency=9)
     assert put(second["etag"], "/limits/clear").status_code == 200
     desk.night.app.limits.set(Gate(GateKind.DESTINATION, "hooks"), rate="5/s")  # what handlers call one of their own
@@ -310,7 +310,7 @@ def test_who_has_to_approve_is_changed_only_as_it_was_looked_at(desk: Desk) -> N
     late = put("600", first)
     assert (late.status_code, late.json()["error"]["code"]) == (412, "changed")
     assert ada.get("/redrives/rules") == {"approve_over": 500}
-    with pytest.raises(Conflict, match="meanwhile"):  # who was quicker than the look before
+    with pytest.raises(Conflict, match="changed"):  # who was quicker than the look before
         desk.night.app.plans.approve_over(9, reason="careful", seen=RecoveryRules(approve_over=2))
     assert put("never", second.headers["etag"]).json() == {"approve_over": None}
 

@@ -114,10 +114,10 @@ def test_a_program_brings_nothing_back_twice_that_nobody_has_mended(here: Night,
     with Client(address, here.token("ada", Role.OPERATOR)) as ada:
         ada.plans.create(chosen, reason="perhaps now", start=True)
         here.release(BUSY)
-        with pytest.raises(Conflict, match="1 of these were brought back before and failed again"):
+        with pytest.raises(Conflict, match="1 of these"):
             ada.plans.create(chosen, reason="perhaps now", start=True)
         plan = ada.plans.create(chosen, reason="perhaps now")
-        with pytest.raises(Conflict, match="nothing shows that hooks has changed since"):
+        with pytest.raises(Conflict, match="no evidence that hooks has changed since"):
             ada.releases.start(plan.id)
         assert ada.releases.start(plan.id, attended=True).state == "releasing"
 

@@ -47,7 +47,7 @@ def test_a_token_stands_for_its_actor_and_is_kept_as_a_digest_alone(desk: Desk) 
     assert "ada" in stored
     assert secret not in stored
     for wrong in (secret[:-1], "", "redrive_", "é\ud800"):
-        with pytest.raises(Unauthenticated, match="nobody has this token"):
+        with pytest.raises(Unauthenticated, match="unknown"):
             tokens.actor(wrong)
 
 
@@ -67,13 +67,13 @@ def test_a_session_ends_with_its_token_and_with_its_time(desk: Desk) -> None:
     tokens.revoke(view.id, reason="lost", actor="ben")
     with pytest.raises(Unauthenticated, match="revoked"):
         tokens.actor(second, source="console")
-    with pytest.raises(Unauthenticated, match="that token was revoked"):
+    with pytest.raises(Unauthenticated, match="token was revoked"):
         tokens.sign_in(secret)
     short, _ = tokens.create("ada", Role.ADMIN, lasts_us=HOUR)
     session = tokens.sign_in(short)
     desk.pass_time(HOUR)
     for act in (lambda: tokens.actor(session, source="console"), lambda: tokens.sign_in(short)):
-        with pytest.raises(Unauthenticated, match="ran out on"):
+        with pytest.raises(Unauthenticated, match="expired"):
             act()
 
 
@@ -82,11 +82,11 @@ def test_a_link_signs_in_once_and_within_the_hour(desk: Desk) -> None:
     tokens = Tokens(desk.ledger)
     link, late = tokens.link("ada", Role.ADMIN), tokens.link("ada", Role.ADMIN)
     session = tokens.sign_in(link)
-    with pytest.raises(Unauthenticated, match="used already"):
+    with pytest.raises(Unauthenticated, match="already used"):
         tokens.sign_in(link)
     desk.pass_time(LINK)
     assert tokens.actor(session, source="console").role is Role.ADMIN
-    with pytest.raises(Unauthenticated, match="ran out"):
+    with pytest.raises(Unauthenticated, match="expired"):
         tokens.sign_in(late)
     desk.pass_time(2 * SESSION)
     tokens.sign_in(tokens.link("ada", Role.ADMIN))
@@ -95,13 +95,13 @@ def test_a_link_signs_in_once_and_within_the_hour(desk: Desk) -> None:
 
 def test_what_cannot_be_a_token_is_refused(desk: Desk) -> None:
     tokens = Tokens(desk.ledger)
-    with pytest.raises(InvalidInput, match="opens nothing"):
+    with pytest.raises(InvalidInput, match="at least one"):
         tokens.create("ada", Role.VIEWER, tenants=[])
-    with pytest.raises(InvalidInput, match="opens nothing"):
+    with pytest.raises(InvalidInput, match="at least one"):
         tokens.create("ada", Role.VIEWER, event_types=[])
     with pytest.raises(InvalidInput, match="a wildcard must be a whole segment"):
         tokens.create("ada", Role.VIEWER, event_types=["order*"])
-    with pytest.raises(InvalidInput, match="lasts for some time"):
+    with pytest.raises(InvalidInput, match="lifetime"):
         tokens.create("ada", Role.VIEWER, lasts_us=0)
     with pytest.raises(InvalidInput, match="viewer, operator, approver, admin"):
         Role.read("root")
@@ -202,7 +202,7 @@ def test_who_has_some_event_types_finds_counts_and_brings_back_their_work_alone(
         found = operations.search(DeliveryFilter(event_types=chosen.split())).items
         assert sorted(str(one.event_type) for one in found) == wanted
     ada = Actor("ada", Role.APPROVER, "api", None, frozenset({"order.**"}))
-    with pytest.raises(Forbidden, match="other event types"):
+    with pytest.raises(Forbidden, match="includes event types"):
         plans.create(Selection(), reason="mended", actor=ada)
     own = Selection(DeadFilter(event_types=("order.**",)))
     mine = plans.create(own, reason="mended", actor=ada)

@@ -121,8 +121,8 @@ def test_each_decision_says_who_did_what_from_what_to_what_why_and_from_where(de
         ("enabled destination books", "disabled → enabled", "over"),
         ("changed the schema of order.paid", "type object", None),
         ("changed the schema of order.paid", "was type object", None),
-        ("paused tenant acme", "until somebody resumes", "flood"),
-        ("paused tenant acme", f"until {until}, ages stand still", "longer"),
+        ("paused tenant acme", "until resumed", "flood"),
+        ("paused tenant acme", f"until {until}, deliveries do not expire", "longer"),
         ("resumed tenant acme", f"was paused by {ANN} until {until}", "dry"),
         ("limited tenant acme", "burst 1, rate 5/s, weight 1, when_full refuse", None),
         ("limited tenant acme", "rate 5/s → 8/s", None),
@@ -146,7 +146,7 @@ def test_a_purge_says_by_which_rules_it_took_what(desk: Desk, app: Redrive) -> N
     desk.pass_time(2 * DAY)
     app.operations.purge(RetentionRules.parse("delivered=1d"), actor=ANN, reason="full disk")
     (item,) = app.audit.list().items
-    assert (item.did, item.entry.reason) == ("took what was past its time", "full disk")
+    assert (item.did, item.entry.reason) == ("deleted records past their retention period", "full disk")
     assert item.change.startswith("delivered 1, rules delivered=1d, no_op=forever")
 
 

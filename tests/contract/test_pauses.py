@@ -550,7 +550,7 @@ def test_a_held_delivery_is_not_started_and_what_is_beside_it_is(desk: Office) -
     suspect, valid = desk.enqueue("a").seq, desk.enqueue("b").seq
     desk.pausing.hold(desk.name(suspect), reason="suspect", actor="ada")
     assert [lease.seq for lease in desk.reserve(5)] == [valid]
-    with pytest.raises(Conflict, match=r"held already, by ada since .*: suspect"):
+    with pytest.raises(Conflict, match=r"held, by ada since .*: suspect"):
         desk.pausing.hold(desk.name(suspect), reason="again", actor="bob")
     assert verify(desk.ledger).ok
     assert desk.ledger.read_sync(lambda tx: status(tx, desk.now)).held.count == 1

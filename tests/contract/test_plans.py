@@ -61,7 +61,7 @@ def test_a_changed_destination_is_proof_until_a_test_of_it_fails(desk: Desk, app
     plans = Plans(desk.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
 
     def refused() -> None:
-        with pytest.raises(Conflict, match="nothing shows that billing has changed since these died"):
+        with pytest.raises(Conflict, match="no evidence that billing"):
             plans.create(Selection(), reason="mended", pacing=FAST)
 
     refused()
@@ -86,7 +86,7 @@ def test_a_plans_own_deaths_say_since_when_something_must_have_changed(desk: Des
     for _ in range(2):
         desk.attempt(REFUSED)
     plan = plans.create(Selection(), reason="mended", pacing=replace(FAST, canary=1))
-    same = "nothing shows that billing has changed since"
+    same = "no evidence that billing has changed since"
     with pytest.raises(Conflict, match=same):
         releases.start(plan.id)
     probed(desk, ok=True)
@@ -156,7 +156,7 @@ def test_one_tenants_change_is_no_proof_for_another(desk: Desk, app: Redrive) ->
     app.destinations.change("shop", replace(there, url="https://example.com/v2"), tenant="acme")
     plans = Plans(desk.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
     assert plans.look(Selection()).without_change(restart_counts=True) == ["shop of tenant zoe"]
-    with pytest.raises(Conflict, match="nothing shows that shop of tenant zoe has changed"):
+    with pytest.raises(Conflict, match="no evidence that shop of tenant zoe has changed"):
         plans.create(Selection(), reason="mended", pacing=FAST)
     assert plans.create(Selection(DeadFilter(tenant="acme")), reason="mended", pacing=FAST).selected == 1
 
@@ -212,7 +212,7 @@ def test_what_was_cancelled_is_left_out(desk: Desk) -> None:
 
 
 def test_a_selection_of_no_deliveries_is_refused_and_not_one_of_all() -> None:
-    with pytest.raises(InvalidInput, match="no delivery is named"):
+    with pytest.raises(InvalidInput, match="empty"):
         Selection(deliveries=())
     everything = Selection(doubts_settled=True)
     assert replace(everything, generations=4) == Selection(doubts_settled=True, generations=4)

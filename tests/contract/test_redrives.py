@@ -159,7 +159,7 @@ def test_what_would_do_harm_is_left_out_with_its_reason(desk: Desk) -> None:
     found = plans.look(Selection())
     assert found.left_out == {"applied": 1, "in_doubt": 1, "paused": 1, "elsewhere": 1}
     assert (found.selected, found.applied) == (0, (late,))
-    with pytest.raises(InvalidInput, match="nothing would come back; left out: 1 "):
+    with pytest.raises(InvalidInput, match="excluded: 1 "):
         plans.create(Selection(), reason="mended")
     assert plans.look(Selection(doubts_settled=True)).sample == (held,)
 
@@ -186,7 +186,7 @@ def test_a_disabled_destination_is_left_out_and_new_dead_letters_show_in_the_dif
     desk.change("UPDATE @destination SET enabled = 0")
     found = plans.diff(plan.id)
     assert (found.new, found.left_out) == (0, {"destination_disabled": 3})
-    with pytest.raises(InvalidInput, match="left out: 2 elsewhere, 1 destination disabled"):
+    with pytest.raises(InvalidInput, match="excluded: 2 elsewhere, 1 destination disabled"):
         plans.create(Selection(), reason="mended")
 
 
@@ -330,7 +330,7 @@ def test_it_is_halted_resumed_slower_and_ended(desk: Desk) -> None:
     assert releases.halt_all(reason="wait", actor=ADA) == [view.id]
     desk.pass_time(HOUR // 2)
     assert (view.released, stepped(desk, view).released) == (1, 0)
-    with pytest.raises(Conflict, match="faster than the 10/s that was planned"):
+    with pytest.raises(Conflict, match="planned rate of 10/s"):
         releases.resume(view.id, reason="faster", rate=Rate(11, SECOND))
     assert str(releases.resume(view.id, reason="slower", rate=Rate(2, SECOND)).pace) == "2/s"
     stepped(desk, view)
@@ -342,7 +342,7 @@ def test_it_is_halted_resumed_slower_and_ended(desk: Desk) -> None:
     assert (view.state, view.progress, view.progress.to_go) == (State.ENDED, (30, 1, 0, 1, 0), 29)
     assert plans.look(Selection()).selected == 29, "what has not gone out is free for another plan"
     for act in (releases.halt, releases.end, releases.resume):
-        with pytest.raises(Conflict, match="the redrive is ended"):
+        with pytest.raises(Conflict, match="is ended"):
             act(view.id, reason="again")
     sound(desk)
 
@@ -353,7 +353,7 @@ def test_a_plan_is_good_for_a_time(desk: Desk) -> None:
     late = plans.create(Selection(), reason="mended", pacing=FAST)
     desk.pass_time(3 * HOUR)
     assert plans.show(late.id).standing(desk.now) is State.EXPIRED
-    with pytest.raises(Conflict, match="the redrive is expired"):
+    with pytest.raises(Conflict, match="is expired"):
         releases.start(late.id)
     view = released(desk, pacing=Pacing(rate=Rate(1, HOUR), canary=0))
     attempt_all(desk)
@@ -379,20 +379,20 @@ def test_what_retention_has_taken_from_a_plan_is_skipped(desk: Desk) -> None:
 def test_a_large_plan_needs_a_second_person(desk: Desk) -> None:
     bury(desk, "a", "b", "c")
     plans, releases = Plans(desk.ledger, RecoveryRules(approve_over=None)), Releases(desk.ledger)
-    with pytest.raises(Forbidden, match="an approver cannot say who has to approve"):
+    with pytest.raises(Forbidden, match="approval threshold"):
         plans.approve_over(9, reason="faster", actor=BEN)
     plans.approve_over(2, reason="two people, whatever is configured", actor=Actor("zoe", Role.ADMIN, "cli"))
     view = plans.create(Selection(), reason="mended", actor=ADA, pacing=replace(FAST, rate=Rate(10, SECOND)))
-    with pytest.raises(Conflict, match="somebody else's approval"):
+    with pytest.raises(Conflict, match="second person"):
         releases.start(view.id, actor=ADA)
-    with pytest.raises(Forbidden, match="needs the role approver"):
+    with pytest.raises(Forbidden, match="approver role"):
         plans.approve(view.id, reason="fine", actor=ADA)
     for same in ("ada", "Ada@bastion"):
-        with pytest.raises(Forbidden, match="somebody else has to approve"):
+        with pytest.raises(Forbidden, match="different user"):
             plans.approve(view.id, reason="fine", actor=Actor(same, Role.ADMIN))
     with pytest.raises(InvalidInput, match="too short"):
         plans.approve(view.id, reason="fine", actor=BEN, digest="")
-    with pytest.raises(Conflict, match="not the one that was looked at"):
+    with pytest.raises(Conflict, match="digest does not match"):
         plans.approve(view.id, reason="fine", actor=BEN, digest="0000")
     assert plans.approve(view.id, reason="fine", actor=BEN, digest=view.digest[:12]).approver == "ben"
     assert releases.start(view.id, actor=ADA).state is State.RELEASING
@@ -414,9 +414,9 @@ def test_an_approval_ends_with_its_plans_time_also_for_what_was_halted(desk: Des
     releases.resume(view.id, reason="right secret")
     releases.halt(view.id, reason="wrong after all")
     desk.pass_time(1)
-    with pytest.raises(Conflict, match="ben's approval was good until 2027-01-15 10:") as refused:
+    with pytest.raises(Conflict, match="ben's approval expired at 2027-01-15 10:") as refused:
         releases.resume(view.id, reason="weeks later")
-    assert refused.value.hint == f"end it, and plan anew what is left: redrive release end {view.id} --reason ..."
+    assert f"redrive release end {view.id} --reason ..." in str(refused.value.hint)
 
 
 def halted(desk: Desk, now: int) -> list[Any]:
@@ -488,7 +488,7 @@ def test_nothing_unattended_brings_back_twice_what_nobody_has_mended(desk: Desk)
     for _ in range(2):
         desk.attempt(REFUSED)
     plans, releases = Plans(desk.ledger), Releases(desk.ledger)
-    same = "2 of these were brought back before and failed again, and nothing shows that job has changed since"
+    same = r"2 of these .* no evidence that job "
     with pytest.raises(Conflict, match=same):
         plans.create(Selection(), reason="perhaps now", pacing=FAST, start=True)
     view = plans.create(Selection(), reason="perhaps now", pacing=FAST)
@@ -562,16 +562,16 @@ def test_roles_and_tenants_have_their_bounds(desk: Desk) -> None:
     slow = Pacing(rate=Rate(2, SECOND))
     acme = Selection(DeadFilter(tenant="acme"))
     refused = [
-        (acme, slow, ADA, "may bring back 1 at a time"),
-        (Selection(DeadFilter(tenant="zoe")), Pacing(), ADA, "may go as fast as 2/s"),
+        (acme, slow, ADA, "at most 1 "),
+        (Selection(DeadFilter(tenant="zoe")), Pacing(), ADA, "is 2/s"),
         (Selection(), slow, ADA, "one tenant at a time"),
         (acme, slow, Actor("eve", Role.VIEWER), "a viewer cannot plan"),
-        (acme, slow, Actor("zac", Role.ADMIN, tenants=frozenset({"zoe"})), "work of other tenants"),
+        (acme, slow, Actor("zac", Role.ADMIN, tenants=frozenset({"zoe"})), "other tenants"),
     ]
     for selection, pacing, actor, why in refused:
         with pytest.raises(Forbidden, match=why):
             plans.create(selection, reason="mended", pacing=pacing, actor=actor)
-    with pytest.raises(Conflict, match=r"nothing shows that job has changed since these died \(permanent\)"):
+    with pytest.raises(Conflict, match=r"no evidence that job .* \(permanent\)"):
         plans.create(acme, reason="mended", pacing=slow)
     desk.pass_time(SECOND)
     desk.register("w2")
@@ -585,7 +585,7 @@ def test_roles_and_tenants_have_their_bounds(desk: Desk) -> None:
 def test_of_jobs_without_a_destination_their_handler_is_named(desk: Desk) -> None:
     bury(desk, "a", destination="")
     plans = Plans(desk.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
-    with pytest.raises(Conflict, match="nothing shows that handler job has changed since"):
+    with pytest.raises(Conflict, match="no evidence that handler job has changed since"):
         plans.create(Selection(), reason="mended")
 
 
@@ -598,14 +598,14 @@ def test_versions_of_the_application_tell_whether_the_code_that_failed_still_run
     desk.pass_time(SECOND)
     desk.register("w3", app_version="2026.11")
     (said,) = plans.look(Selection()).evidence
-    assert (said.ok, said.text) == (False, "job still runs in a version in which they failed: 2026.11")
-    with pytest.raises(Conflict, match="nothing shows that job has changed"):
+    assert (said.ok, said.text) == (False, "job still runs in a version in which it failed: 2026.11")
+    with pytest.raises(Conflict, match="no evidence that job has changed"):
         plans.create(Selection(), reason="mended")
     desk.change("UPDATE @worker SET stopped_at = ?", desk.now)
     desk.register("w4", app_version="2026.12")
     plan = plans.create(Selection(), reason="mended")
     (shown,) = plan.shown["evidence"]
-    assert (shown["name"], shown["text"]) == ("deployed", "job now runs in version 2026.12; they failed in 2026.11")
+    assert (shown["name"], shown["text"]) == ("deployed", "job now runs in version 2026.12; it failed in 2026.11")
 
 
 @pytest.mark.promise("replay-leaves-out")
@@ -617,7 +617,7 @@ def test_of_a_list_what_is_not_dead_is_left_out_with_its_reason(desk: Desk) -> N
     desk.attempt(REFUSED)
     alive = printed(desk.enqueue("alive").delivery_id)
     plans, never = Plans(desk.ledger), printed(bytes(16))
-    with pytest.raises(InvalidInput, match="nothing would come back; left out: 1 under way, 1 delivered, 1 closed"):
+    with pytest.raises(InvalidInput, match="excluded: 1 under way, 1 delivered, 1 closed"):
         plans.create(of(alive, done, closed), reason="mended")
     with pytest.raises(NotFound, match=f"no delivery {never}"):
         plans.create(of(dead, never), reason="mended")

@@ -80,7 +80,7 @@ def test_every_step_is_on_record_with_the_digest_of_the_plan(desk: Desk) -> None
     assert [action for action, _, _ in rows] == [f"redrive.{step}" for step in steps]
     assert {json.loads(after)["digest"] for _, _, after in rows} == {view.digest}
     told = [entry.text for entry in History(desk.ledger).redrive(view.id)]
-    assert f"redrive halt {view.id} by ann: wrong secret (state releasing → halted)" in told
+    assert f"halted replay {view.id} by ann: wrong secret (state releasing → halted)" in told
 
 
 @pytest.mark.promise("replay-at-a-rate", "one-timeline")
@@ -107,7 +107,7 @@ def test_thousands_go_out_at_their_rate_in_every_second(desk: Desk) -> None:
     fullest = max(sum(begin <= at < begin + SECOND for at in starts) for begin in set(starts))
     assert fullest <= 400 + rate.default_burst
     last = History(desk.ledger).redrive(plan.id)[-1]
-    assert last.text == f"the first {MOST} of {many:,} deliveries are told here: redrive plan items {plan.id}"
+    assert last.text == f"showing the first {MOST} of {many:,} deliveries; see: redrive plan items {plan.id}"
     sound(desk)
 
 
@@ -118,6 +118,6 @@ def test_a_destinations_timeline_says_where_it_is_cut(desk: Desk, monkeypatch: p
     for delivery in (one, two):
         released(desk, of(delivery))
     assert [entry.text for entry in History(desk.ledger).deaths("job") if entry.kind == "cut"] == [
-        "of dead letters, the latest 2 are told here: redrive dead list --destination job",
-        "of redrives, the latest 2 of the ledger were looked at: redrive plan list",
+        "showing the latest 2 dead letters; see: redrive dead list --destination job",
+        "only the latest 2 replays were searched; see: redrive plan list",
     ]

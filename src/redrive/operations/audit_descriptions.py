@@ -14,7 +14,7 @@ from redrive.ledger.tables.audit import AuditEntry
 REFUSED: Final = "access.refused"
 """Audit action for a denied request. The entry's target is the attempted action."""
 _DID: Final = {
-    REFUSED: "was denied: {}",
+    REFUSED: "was refused: {}",
     "destination.add": "added {}",
     "destination.change": "changed {}",
     "destination.enable": "enabled {}",
