@@ -107,7 +107,9 @@ class Conditions:
         return tables, joins
 
     def _below_root(self, tables: Sequence[FromClause], *tests: Test) -> Test:
-        return sa.exists().where(*tests).correlate_except(*tables[1:]) if tables[1:] else and_(*tests)
+        if len(tables) == 1:
+            return and_(*tests)
+        return sa.exists(_fenced(sa.select(1).where(*tests).correlate_except(*tables[1:])))
 
     def _any_descendant(self, node: Node, row: FromClause, test: Test) -> Test:
         """Turn a test on a node's row into a test on the root row."""
@@ -161,7 +163,8 @@ class Conditions:
         link = path.links[0]
         parents = sa.select(*(tables[0].c[name] for name in link.referred)).correlate_except(*tables)
         own = sa.tuple_(*(self.table.c[name] for name in link.columns))
-        return own.in_(parents.where(*joins[1:], tables[-1].c[path.column] == tenant))
+        parents = parents.where(*joins[1:], tables[-1].c[path.column] == tenant)
+        return own.in_(_fenced(parents) if joins[1:] else parents)
 
     def cutoff(
         self, periods: Tenants | None, tenant: ColumnElement[Any], default: ColumnElement[int]
@@ -188,7 +191,15 @@ def among(pairs: Sequence[tuple[ColumnElement[Any], ColumnElement[Any]]], *where
     """Test whether the left columns equal the right columns of any row that matches ``where``."""
     cast = [(one, other) if comparable(one.type, other.type) else (read(one), read(other)) for one, other in pairs]
     left, right = zip(*cast, strict=True)
-    return sa.tuple_(*left).in_(sa.select(*right).where(*where).correlate(None))
+    return sa.tuple_(*left).in_(_fenced(sa.select(*right).where(*where).correlate(None)))
+
+
+def _fenced(query: Any) -> Any:
+    """Have a subquery planned on its own.
+
+    Once PostgreSQL merges it into a semi-join or anti-join, planning time grows exponentially with its tables.
+    """
+    return query.offset(0)
 
 
 def _joined(link: Link, child: FromClause, parent: FromClause) -> Test:
