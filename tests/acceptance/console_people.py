@@ -1,4 +1,4 @@
-"""People at the console, each with a browser of their own."""
+"""Playwright helpers for console tests."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from redrive.console.server import Server
 from redrive.domain.actor import Role
 
 _REFUSED: Final = re.compile(r"with a status of (404|409|422)\b")
-"""What Chromium says of a page that tells why a form was refused, or that something is not there."""
+"""Chromium's log message for expected error pages: rejected forms and missing objects."""
 
 
 @contextmanager
 def started() -> Iterator[Browser]:
-    """Debian's Chromium."""
+    """Launch the system's Chromium."""
     with sync_playwright() as playwright:
         # Containers have no user namespaces for its sandbox, and it visits nothing but the console that is served here.
         made = playwright.chromium.launch(executable_path=required("Chromium"), args=["--no-sandbox"])
@@ -31,7 +31,7 @@ def started() -> Iterator[Browser]:
 
 @contextmanager
 def served(here: Night) -> Iterator[str]:
-    """The console's address."""
+    """Serve the console on a free port and yield its URL."""
     server = Server(Console(here.app), "127.0.0.1", 0, only=True)
     try:
         yield server.address
@@ -43,9 +43,9 @@ def served(here: Night) -> Iterator[str]:
 def person(
     chromium: Browser, here: Night, address: str, name: str, role: Role, *, still: bool = False, **options: Any
 ) -> Iterator[Page]:
-    """Somebody at a browser, signed in by a link. Fails on whatever the browser complains about.
+    """Yield a signed-in browser page. Fail if the browser logs an unexpected message.
 
-    With ``still`` no page renews itself: the browser never answers a key that is pressed at that very moment.
+    ``still`` disables automatic refresh, because a key press during a reload never returns.
     """
     context = chromium.new_context(**options)
     if still:
@@ -62,13 +62,13 @@ def person(
 
 
 class Hands:
-    """Somebody who presses and types: with a mouse, or by the keyboard alone."""
+    """Operates a page with the mouse, or with the keyboard only."""
 
     def __init__(self, page: Page, *, keyboard: bool) -> None:
         self.page, self.keyboard = page, keyboard
 
     def press(self, name: str, role: Any = "button", within: str = "body") -> None:
-        """A button or a link, by what it says."""
+        """Activate a button or link by its accessible name."""
         wanted = self.page.locator(within).get_by_role(role, name=name, exact=True).first
         if not self.keyboard:
             wanted.click()
@@ -78,7 +78,7 @@ class Hands:
             self.page.keyboard.press("Enter")
 
     def fill(self, name: str, text: str, within: str = "main") -> None:
-        """A field of the page's own form, or of one among several."""
+        """Fill in a field inside the selector ``within``."""
         wanted = self.page.locator(f"{within} [name={name}]")
         if not self.keyboard:
             wanted.fill(text)

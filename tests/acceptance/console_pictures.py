@@ -1,8 +1,7 @@
-"""The pictures of docs/operate.md: a night with 667 dead deliveries, walked through by clicks.
+"""Generate the documentation's screenshots by recovering from an incident with 667 dead letters.
 
-Run it as ``make pictures``. With a folder, as in ``python -m tests.acceptance.console_pictures build/pictures``, it
-writes every page of the design there, under the names that the design's own pictures have: on a screen and on a
-telephone, light and dark.
+Run ``make pictures``. With a directory, as in ``python -m tests.acceptance.console_pictures build/pictures``, it
+captures every page at desktop and phone widths, in light and dark themes.
 """
 
 from __future__ import annotations
@@ -47,11 +46,11 @@ LOOKS: Final[dict[str, tuple[int, Any]]] = {
     "-390-dark": (390, "dark"),
     "": (1280, "light"),
 }
-"""How each page is taken: the end of the file's name, width and colours. The last is what docs/operate.md shows."""
+"""File name suffixes mapped to (width, theme). The documentation uses the last."""
 
 
 def happen(here: Night) -> None:
-    """Accounting refuses our secret from 00:30 on, and 667 deliveries die until 03:00."""
+    """Simulate the incident: accounting rejects our secret from 00:30, causing 667 dead letters by 03:00."""
     for name, tenant in [("accounting", "harbour"), ("portal", "harbour"), ("bank", "oakfield"), ("crm", "marlow")]:
         here.destination(name, tenant, secrets=(SigningSecret(f"env:{name.upper()}_SECRET"),))
     here.desk.pass_time(16 * HOUR + 2 * MINUTE)
@@ -68,7 +67,7 @@ def happen(here: Night) -> None:
 
 
 class Album:
-    """Where pictures go. Those of the documentation are of one look, and of some pages."""
+    """A screenshot directory. The default one gets only the documentation's pages, in one width and theme."""
 
     def __init__(self, place: Path | None) -> None:
         self.place = place or PLACE
@@ -76,7 +75,7 @@ class Album:
         self.place.mkdir(parents=True, exist_ok=True)
 
     def take(self, page: Page, design: str, name: str | None = None) -> None:
-        """All of a page as it is now: under the name of the design, or as ``name`` for the documentation."""
+        """Capture the full page as ``name`` for the documentation, or as ``design`` in a full set."""
         if not self.whole and name is None:
             return
         for end, (width, scheme) in LOOKS.items() if self.whole else [("", LOOKS[""])]:
@@ -86,7 +85,7 @@ class Album:
 
 
 def release(here: Night, most: int) -> None:
-    """Let so many go out, or all; accounting does not know one in 200 any more."""
+    """Advance the replay by up to ``most`` steps. Accounting rejects one delivery in 200."""
     for number in range(most):
         if not (going := here.app.releases.going_out()):
             return
@@ -96,7 +95,7 @@ def release(here: Night, most: int) -> None:
 
 
 def recover(here: Night, album: Album, first: Page, second: Page) -> None:
-    """What docs/operate.md tells, with a picture of each step."""
+    """Walk through the recovery and capture each step."""
     ops, boss = Hands(first, keyboard=False), Hands(second, keyboard=False)
     first.reload()
     album.take(first, "index", "1-why")
@@ -130,7 +129,7 @@ def recover(here: Night, album: Album, first: Page, second: Page) -> None:
 
 
 def look_around(here: Night, album: Album, page: Page, address: str) -> None:
-    """The pages of the design that the story does not lead to, later in the same night."""
+    """Capture the pages that the recovery does not visit."""
     here.destination("locks", "marlow", policy=Policy(max_attempts=8, max_age=24 * HOUR, base=MINUTE, cap=HOUR))
     tried = here.publish(1, "marlow", "viewing.booked")
     here.work({"locks": BUSY})
@@ -155,7 +154,7 @@ def look_around(here: Night, album: Album, page: Page, address: str) -> None:
     for name, path in paths.items():
         page.goto(address + path)
         album.take(page, name)
-    refused = page.context.new_page()  # the first one's person would complain about each refusal
+    refused = page.context.new_page()  # person() fails on 403 and 503 responses in its own page
     refused.goto(f"{address}/destinations/{here.ids['accounting']}/settings")
     refused.evaluate(f"document.querySelector('form.next').action = '/redrives/{plan.id}/decide'")
     refused.fill("#reason", "an operator may not do that")
@@ -175,7 +174,7 @@ def look_around(here: Night, album: Album, page: Page, address: str) -> None:
 
 
 def elsewhere(chromium: Browser, album: Album, folder: Path) -> None:
-    """Pages of other ledgers: one that is new, and one beside tables that are swept."""
+    """Capture the pages that need an empty ledger or a cleanup sweep."""
     with (
         night(folder / "new.db") as here,
         served(here) as address,
@@ -198,7 +197,7 @@ def elsewhere(chromium: Browser, album: Album, folder: Path) -> None:
 
 
 def main() -> None:
-    """Write them all."""
+    """Write all screenshots."""
     album = Album(Path(sys.argv[1]) if len(sys.argv) > 1 else None)
     with tempfile.TemporaryDirectory() as folder, started() as chromium:
         with night(Path(folder) / "ledger.db", approve_over=500) as here, served(here) as address:

@@ -1,4 +1,4 @@
-"""A night at a ledger that has a console: destinations, what they answer, and people with tokens."""
+"""Console test fixtures: a ledger, destinations with simulated responses, and signed-in users."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Night:
         self.events = 0
 
     def destination(self, name: str, tenant: str = "acme", **settings: Any) -> str:
-        """Register one; its ID."""
+        """Register a destination and return its ID."""
         chosen = {"policy": Policy(max_attempts=1, max_age=24 * HOUR), **settings}
         described = DestinationSettings("https://example.com/hooks", **chosen)
         made = self.app.destinations.add(name, described, tenant=tenant)
@@ -52,14 +52,14 @@ class Night:
         return made.destination_id
 
     def reach(self, name: str, far: Receiver) -> None:
-        """Let a destination be a server on this machine, so that somebody can test it."""
+        """Point a destination at a local receiver, so that test events can reach it."""
         allowed = frozenset({443, far.port})
         self.app.address_policy = AddressPolicy((ip_network("127.0.0.0/8"),), allowed, allow_http=True)
         there = self.app.destinations.get(self.ids[name]).settings
         self.app.destinations.change(self.ids[name], replace(there, url=far.url(f"/{name}"), allow_http=True))
 
     def publish(self, count: int = 1, tenant: str = "acme", event_type: str = "lease.paid") -> list[str]:
-        """Events for every destination of a tenant; the IDs of the deliveries."""
+        """Publish events to a tenant's destinations and return the delivery IDs."""
         found = []
         for _ in range(count):
             self.events += 1
@@ -68,12 +68,12 @@ class Night:
         return found
 
     def to(self, *names: str) -> list[str]:
-        """One event for all destinations; the IDs of its deliveries to these."""
+        """Publish one event and return the IDs of its deliveries to the named destinations."""
         found = {self.app.operations.show(one).destination: one for one in self.publish()}
         return [found[self.ids[name]] for name in names]
 
     def work(self, answers: Outcome | Mapping[str, Outcome] = OK, took: int = 40_000) -> int:
-        """Attempt all that is due; it ends as ``answers`` say, for all or by the destination's name. How many."""
+        """Attempt all due deliveries and return the count. ``answers`` is one outcome, or one per destination."""
         named = {one: name for name, one in self.ids.items()}
         desk, done = self.desk, 0
         desk.change("UPDATE @worker SET seen_at = ?", desk.now)
@@ -90,7 +90,7 @@ class Night:
         return done
 
     def tested(self, name: str, actor: str) -> None:
-        """What a test leaves on the ledger that was answered with 204. Nothing is sent."""
+        """Record a successful destination test without sending a request."""
         told = json.dumps({"ok": True, "status": 204, "duration_us": 96_000})
         self.app.ledger.transact_sync(
             lambda tx, now: append_audit(tx, now, actor, "destination.tested", self.ids[name], None, None, told),
@@ -98,7 +98,7 @@ class Night:
         )
 
     def release(self, answers: Outcome | Mapping[str, Outcome] = OK) -> None:
-        """Take every release as far as it goes, at its rate, with these answers."""
+        """Run every active replay until it stops, with the given outcomes."""
         for _ in range(500):
             live = self.app.releases.going_out()
             if not live:
@@ -109,13 +109,13 @@ class Night:
             self.desk.pass_time(SECOND)
 
     def token(self, name: str, role: Role = Role.ADMIN, tenants: list[str] | None = None, **limits: list[str]) -> str:
-        """The secret of a new token."""
+        """Create a token and return its secret."""
         return self.app.tokens.create(name, role, tenants=tenants, **limits)[0]
 
     def browser(
         self, name: str = "ops", role: Role = Role.ADMIN, tenants: list[str] | None = None, **limits: list[str]
     ) -> TestClient:
-        """Somebody who is signed in, as a browser that follows redirects."""
+        """Return a signed-in client that follows redirects."""
         client = TestClient(Console(self.app), headers=OWN)
         answer = client.post("/sign-in", data={"token": self.token(name, role, tenants, **limits)})
         assert answer.status_code == 200, answer.text
@@ -124,7 +124,7 @@ class Night:
 
 @contextlib.contextmanager
 def night(place: Path | str, **recovery: Any) -> Iterator[Night]:
-    """Closed at its end."""
+    """Yield a :class:`Night` and close it afterwards."""
     made = Night(place, **recovery)
     try:
         yield made
@@ -135,7 +135,7 @@ def night(place: Path | str, **recovery: Any) -> Iterator[Night]:
 
 @contextlib.contextmanager
 def swept(folder: Path) -> Iterator[Redrive]:
-    """A shop whose notes were swept at :data:`DUE`; of one tenant they could not be, and of another one is held."""
+    """Yield an application after a sweep in which one tenant failed and another had a legal hold."""
     shop = Shop(f"sqlite:///{folder}/shop.db", folder)
     shop.do(*LINES)
     stuck = shop.add("northgate", 200, 3)[0]

@@ -1,4 +1,4 @@
-"""The console's pages, as a browser without JavaScript has them."""
+"""Console pages and forms, without JavaScript."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def here(tmp_path: Path) -> Iterator[Night]:
 
 
 def text(client: TestClient, path: str, status: int = 200) -> str:
-    """What a page says, without its pictures and tags."""
+    """Fetch a page and return its visible text."""
     answer = client.get(path)
     assert answer.status_code == status, answer.text
     return words(answer.text)
@@ -59,14 +59,14 @@ def words(page: str) -> str:
 
 
 def link(page: str, said: str) -> str:
-    """The address behind a link that says so."""
+    """Return the URL of the first link whose text starts with ``said``."""
     found = re.search(rf'<a [^>]*href="([^"]*)"[^>]*>(?:<svg.*?</svg>)?\s*{re.escape(said)}', page)
     assert found, f"no link {said!r}"
     return html.unescape(found[1])
 
 
 def form(page: str, button: str) -> tuple[str, dict[str, str]]:
-    """Where the form with this button posts to, and what it has filled in."""
+    """Return the action URL and field values of the form with this button."""
     for action, inside in re.findall(r'<form[^>]* method="post" action="([^"]*)"[^>]*>(.*?)</form>', page, re.DOTALL):
         if found := re.search(rf"<button([^>]*)>(?:<svg.*?</svg>)?\s*{re.escape(button)}", inside):
             fields = re.findall(r'<input[^>]* name="([^"]*)"[^>]* value="([^"]*)"', inside)
@@ -76,7 +76,7 @@ def form(page: str, button: str) -> tuple[str, dict[str, str]]:
 
 
 def press(client: TestClient, page: str, button: str, **fields: str) -> str:
-    """Fill a form in and press its button; the page that follows."""
+    """Submit a form and return the resulting page."""
     action, filled = form(page, button)
     kind = {"content-type": "application/x-www-form-urlencoded"}  # which browsers send with an empty form too
     answer = client.post(action, data=filled | fields, headers=kind)
@@ -148,7 +148,7 @@ def test_the_whole_recovery_from_the_matrix_to_the_report(here: Night) -> None:
 
 @pytest.mark.promise("console-says-why")
 def test_jobs_that_fail_name_their_handler_and_what_it_raised(here: Night) -> None:
-    """They have no destination to pause, and nobody but a person knows what they did before they failed."""
+    """These jobs have no destination to pause, and their side effects are unknown."""
     here.app.enqueue_many([JobSpec("job", {"n": n}, key=n, policy=ONCE) for n in range(6)], allow_unknown=True)
     here.work(RAISED)
     ops = here.browser()
@@ -383,7 +383,7 @@ def test_a_refused_form_keeps_what_was_filled_in_and_stands_on_its_own_page(here
         return answer.text
 
     def leads_on(page: str, path: str) -> None:
-        """Refresh, and another theme."""
+        """Check that the Refresh link and Theme button still work."""
         assert str(ops.get(link(page, "Refresh")).url).startswith(f"http://testserver{path}")
         assert press(ops, page, "Theme").count("<h1") == 1
 
@@ -443,7 +443,7 @@ def test_whoever_has_mended_and_tested_a_destination_is_not_told_to_pause_it(her
 
 
 class Slowly:
-    """Looks at dead letters, each of which lasts until the test lets it go on; of them those that ``which`` says."""
+    """Blocks the previews selected by ``which`` until the test sets ``go``."""
 
     def __init__(
         self, monkeypatch: pytest.MonkeyPatch, name: str = "look", which: Callable[[Any], bool] = lambda chosen: True
@@ -461,7 +461,7 @@ class Slowly:
 
 
 def lose_one(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
-    """The next look at dead letters loses its connection."""
+    """Make the next call of a ``Plans`` method fail with a lost connection."""
     look = getattr(Plans, name)
 
     def lost(*_: Any, **__: Any) -> None:
@@ -473,14 +473,14 @@ def lose_one(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
 
 
 def beside(client: TestClient, token: str) -> TestClient:
-    """Somebody else at the same console."""
+    """Sign in another user at the same console instance."""
     made = TestClient(client.app, headers=OWN)
     assert made.post("/sign-in", data={"token": token}).status_code == 200
     return made
 
 
 def arrived(client: TestClient, page: str) -> str:
-    """What comes once nothing of a page is late any more."""
+    """Refresh a page until its background task finishes."""
     end = time.monotonic() + 30
     while 'aria-busy="true"' in page:
         assert time.monotonic() < end, words(page)
@@ -786,7 +786,7 @@ def test_who_resumes_is_told_what_of_that_which_waits_may_have_taken_effect(here
 
 @pytest.mark.promise("console-doubts")
 def test_what_may_have_taken_effect_is_held_and_then_let_go_or_cancelled(here: Night) -> None:
-    """It waits, and would be sent again by itself: who asks the receiver first must be able to keep it back."""
+    """The delivery would retry automatically, so an operator must be able to hold it while checking."""
     here.destination("bank", policy=Policy(max_attempts=5, max_age=24 * HOUR, base=SECOND, cap=SECOND))
     unpaid, paid = here.publish(2)
     here.work(UNSURE)
@@ -906,7 +906,7 @@ def test_what_a_receiver_has_confirmed_is_closed(here: Night) -> None:
 
 
 def test_what_may_be_done_twice_is_said_before_it_goes_out(here: Night) -> None:
-    """A webhook's policy brings back what is in doubt; whether its receiver recognises a repeat is another matter."""
+    """A webhook's policy replays unknown outcomes, whether or not the receiver deduplicates."""
     identifier = here.destination("bank")
     here.publish(2)
     here.work(INVALID)
@@ -1298,8 +1298,7 @@ def test_lists_filter_page_and_say_when_nothing_matches(here: Night, monkeypatch
 
 
 def test_work_is_found_by_what_its_producer_calls_it_whoever_it_is_of(here: Night) -> None:
-    """An event of the last of many tenants, one whose ID looks like an event type, a job of a tenant without any
-    destination."""
+    """Covers the last of many tenants, an event ID that looks like a type, and a tenant without destinations."""
     for number in range(25):
         here.destination(f"hook-{number:02}", f"t{number:02}")
     event = here.app.publish("lease.paid", {}, event_id="inv.2026.17", tenant="t24").deliveries[0]

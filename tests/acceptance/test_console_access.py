@@ -1,4 +1,4 @@
-"""Who comes into the console, what is refused, and what nobody may infer."""
+"""Console authentication, authorization and tenant isolation."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def test_a_link_signs_in_once_and_a_session_ends_when_somebody_signs_out(here: N
 
 @pytest.mark.promise("console-closed")
 def test_what_is_pressed_after_a_session_has_ended_is_not_done_says_so_and_can_be_done(here: Night) -> None:
-    """Above all a halt: who believes that a redrive stands still does not look again."""
+    """This matters most for Halt: an operator who believes that a replay has stopped will not check again."""
     portal = here.destination("portal")
     here.publish(3)
     here.work(INVALID)
@@ -122,7 +122,7 @@ def test_ten_wrong_tokens_in_a_minute_keep_out_the_wrong_ones_alone(
     stranger = TestClient(Console(here.app), headers=OWN, follow_redirects=False)
     right = {"token": here.token("ada")}
     with contextlib.closing(sqlite3.connect(tmp_path / "ledger.db")) as busy:
-        busy.execute("BEGIN IMMEDIATE")  # a wrong token writes nothing, so that many of them keep nobody waiting
+        busy.execute("BEGIN IMMEDIATE")  # invalid tokens must not need the write lock
         tried = [stranger.post("/sign-in", data={"token": f"redrive_{n}"}).status_code for n in range(10)]
         assert tried == [401] * 10
         answer = stranger.post("/sign-in", data={"token": "redrive_wrong"})
@@ -263,7 +263,7 @@ def test_prometheus_reads_the_metrics_with_a_token_that_may_see_everybodys_work(
 
 
 def same(page: str) -> str:
-    """Without what is drawn at random for each ledger: IDs, and digests of them."""
+    """Remove random IDs and their digests from a page."""
     return re.sub(
         r"\b([0-9a-f]{64}|[0-9a-f]{16}…)",
         "",
@@ -272,15 +272,15 @@ def same(page: str) -> str:
 
 
 def fail(here: Night, outcome: Outcome = INVALID) -> None:
-    """All that is due fails. It takes no time, so that others' work does not move one's own."""
+    """Fail all due deliveries without advancing the clock, so that timestamps match across ledgers."""
     for lease in here.desk.reserve(50):
         here.desk.end(lease, outcome)
 
 
 def others_did(here: Night, tenant: str, name: str) -> dict[str, str]:
-    """Destinations, deliveries, dead letters, a pause, a plan and a release of others, and what they are found by."""
+    """Create a destination, dead letters, a pause and a replay that the user must not see. Return their IDs."""
     bank = here.destination(name, tenant, event_types=("secret.*",))
-    here.events = 10_000 * len(here.ids)  # whose IDs nobody has
+    here.events = 10_000 * len(here.ids)  # avoid event ID collisions
     theirs = here.publish(4, tenant, "secret.event")[0]
     fail(here)
     pausing, gate = here.app.operations.pausing, Gate(GateKind.DESTINATION, bank)
@@ -297,9 +297,9 @@ def others_did(here: Night, tenant: str, name: str) -> dict[str, str]:
 def test_whatever_is_done_with_others_work_ones_own_pages_are_the_same(
     tmp_path: Path, by: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Two ledgers, which differ in nothing but the work of another tenant, or of other events: every page is equal.
+    """Two ledgers that differ only in another tenant's or event type's work render identical pages.
 
-    Others are at work before one's own, in between, and while one's own waits.
+    The hidden work happens before, between and during the user's own deliveries.
     """
     for page in ("deliveries", "redrives"):
         monkeypatch.setattr(f"redrive.console.pages.{page}._PAGE", 1)
@@ -329,7 +329,7 @@ def test_whatever_is_done_with_others_work_ones_own_pages_are_the_same(
             here.app.operations.pausing.pause(Gate(GateKind.DESTINATION, portal), reason="moving", actor="ann")
             here.app.operations.pausing.resume(Gate(GateKind.DESTINATION, portal), reason="moved", actor="ann")
             here.app.limits.set(Gate(GateKind.ALL), concurrency=1)
-            if crowded and by == "event type":  # of another event that went there too
+            if crowded and by == "event type":  # a duplicate of another event type at the same destination
                 here.desk.change("INSERT INTO @receiver_duplicate (destination, count) VALUES (?, 4)", portal)
             if crowded:
                 here.destination("busy", others, event_types=("hidden.*",))
@@ -375,7 +375,7 @@ def test_no_address_and_no_form_tells_whether_another_tenants_delivery_is_there(
         released = ada.post("/deliveries/release", data={"reason": "x", "seen-held": one})
         return [(answer.status_code, answer.text.replace(one, "ID")) for answer in (*looks, released)]
 
-    for outcome in (INVALID, None):  # one that died, and one that waits
+    for outcome in (INVALID, None):  # a dead delivery, then a waiting one
         own, theirs = here.publish(1, "acme")[0], here.publish(1, "zoe")[0]
         if outcome is not None:
             here.work(outcome)
@@ -384,7 +384,7 @@ def test_no_address_and_no_form_tells_whether_another_tenants_delivery_is_there(
 
 
 def test_who_may_see_several_tenants_works_for_each_of_them(here: Night) -> None:
-    """One at a time, which every page names, and which every link stays with."""
+    """The user views one tenant at a time, and every link preserves the choice."""
     here.destination("portal")
     bank = here.destination("bank", "zoe")
     here.publish(2)
@@ -401,7 +401,7 @@ def test_who_may_see_several_tenants_works_for_each_of_them(here: Night) -> None
     assert '<input type="hidden" name="tenant" value="zoe">' in page, "what is searched for is zoe's"
     home = two.get(link(page, "Overview")).text
     assert "Paused since" in words(press(two, home, "Pause bank"))
-    page = two.get(f"/destinations/{bank}").text  # as somebody has sent it, who sees one tenant
+    page = two.get(f"/destinations/{bank}").text  # a shared link without the tenant parameter
     assert "1 of 1 destination is blocked" in words(two.get(link(page, "Destinations")).text)
     assert 'aria-label="Tenant"' not in here.browser("one", Role.OPERATOR, ["zoe"]).get("/destinations").text
 
@@ -421,7 +421,7 @@ def test_it_works_under_any_path_of_another_application(here: Night, prefix: str
     assert str(back.url) == f"http://testserver{prefix}/deliveries?state=dead"
     looked = set()
     queue = [f"{prefix}/"]
-    while queue:  # every address that any page names is there
+    while queue:  # crawl every link
         path = queue.pop()
         answer = ops.get(path)
         assert answer.status_code == 200, path

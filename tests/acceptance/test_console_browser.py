@@ -1,4 +1,4 @@
-"""The console in Debian's Chromium: by clicks and without JavaScript, for everybody, on every width."""
+"""The console in Chromium: mouse, keyboard, no JavaScript, accessibility and responsive layout."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from redrive.recovery.preview import Selection
 from redrive.webhooks.settings import SigningSecret
 
 LOOKS: Final[dict[int, Any]] = {1280: "light", 390: "dark"}
-"""By width. Pages share their colours and parts: most are looked at in one of both."""
+"""Theme by viewport width. Pages share styles, so most are checked in only one combination."""
 
 
 @pytest.fixture(scope="module")
@@ -106,9 +106,9 @@ def test_the_whole_recovery(chromium: Browser, here: Night, how: str, monkeypatc
 
 
 def faults(page: Page, name: str, *, frame: bool = False, looks: Iterable[int] = (1280, 390)) -> Iterator[str]:
-    """What is wrong with the page that is shown: on every width, and what axe says of it in these of the :data:`LOOKS`.
+    """Yield horizontal overflows at each width, and axe violations at the widths in ``looks``.
 
-    ``frame``: with what all pages share.
+    ``frame`` includes the shared header and footer.
     """
     for width in (768, 1600, 1280, 390):
         page.set_viewport_size({"width": width, "height": 900})
@@ -201,7 +201,7 @@ def test_what_is_new_comes_by_itself_and_keys_work(chromium: Browser, here: Nigh
     with served(here) as address, person(chromium, here, address, "ada", Role.ADMIN) as page:
         page.keyboard.press("/")
         assert page.evaluate("document.activeElement.id") == "find"
-        page.keyboard.press("t")  # typed, and no key
+        page.keyboard.press("t")  # text input, not a shortcut
         assert page.input_value("#find") == "t"
         page.fill("#find", "")
         page.evaluate("document.activeElement.blur()")
@@ -273,7 +273,7 @@ def test_no_button_is_pressed_again_by_itself_and_what_went_wrong_stays(chromium
         page.locator("form", has_text="Resume acme").locator("[name=reason]").fill("moved")
         with page.expect_navigation():
             page.get_by_role("button", name="Resume acme").click()
-        for _ in range(2):  # each time it looks for what is new
+        for _ in range(2):  # two automatic refreshes
             with page.expect_response(lambda answer: answer.request.resource_type == "fetch"):
                 page.clock.run_for(5_000)
         assert posted == [f"{address}/pauses"]

@@ -47,7 +47,7 @@ def here(tmp_path: Path) -> Iterator[Night]:
 
 @pytest.fixture
 def address(here: Night, tmp_path: Path) -> Iterator[str]:
-    """Of both, served as anybody would."""
+    """Serve Django and the console with uvicorn, and yield the URL."""
     (tmp_path / "shop").mkdir()
     (asgi,) = (one for one in re.findall(r"```python\n(.*?)```", PAGE.read_text("utf-8"), re.DOTALL) if "django" in one)
     write(tmp_path, [*PROJECT, ("asgi.py", asgi)])

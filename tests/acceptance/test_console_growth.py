@@ -1,5 +1,4 @@
-"""No page of the console reads more because more was delivered. Rows are counted here; ``make bench-console`` takes the
-time, on a million deliveries."""
+"""Rows read per page do not grow with the ledger. ``make bench-console`` measures time on a million deliveries."""
 
 from __future__ import annotations
 
@@ -26,7 +25,7 @@ from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 
 FEW, MANY, DEAD = 12_000, 36_000, 200
-"""More than any page looks at, and three times as many."""
+"""``FEW`` exceeds every page's scan limit, and ``MANY`` is three times as large."""
 IN_DOUBT: Final = "/deliveries?state=waiting&doubt=1"
 PLAN: Final = re.compile(r"plan:\n((?:\t.*\n)+)")
 EXPLAINED: Final = {"log_min_duration": "0", "log_analyze": "on", "log_timing": "off", "log_format": "json"}
@@ -39,7 +38,7 @@ def nodes(plan: dict[str, Any]) -> Iterator[dict[str, Any]]:
 
 
 def looked_at(plan: dict[str, Any]) -> int:
-    """The rows that a statement took from tables, whether it kept them or not."""
+    """Count the table rows that a statement read, including those filtered out."""
     taken = 0.0
     for node in nodes(plan):
         if "Relation Name" in node:
@@ -49,14 +48,14 @@ def looked_at(plan: dict[str, Any]) -> int:
 
 
 class Reader:
-    """Somebody who looks at pages, and what the server says it did for that."""
+    """Fetches pages and reads their query plans from the PostgreSQL log."""
 
     def __init__(self, app: Redrive, server: PostgresServer) -> None:
         ada = Actor("ada", Role.ADMIN, "console")
         self.client, self.log = TestClient(Console(app, resolve_actor=lambda request: ada)), server.log_file
 
     def at(self, path: str) -> tuple[int, int]:
-        """How many statements a page runs, and how many rows they look at."""
+        """Return the number of statements that a page runs and the rows that they read."""
         with self.log.open(encoding="utf-8") as log:
             log.seek(0, 2)
             assert self.client.get(path).status_code == 200, path
@@ -66,7 +65,7 @@ class Reader:
 
 
 def ran(tx: Tx, now: int, seqs: Sequence[int]) -> None:
-    """A schedule has run these."""
+    """Record deliveries as runs of a schedule."""
     schedules.begin(tx, now, "nightly", "0 2 * * *", "bill", 0, now)
     schedules.record(tx, now, "nightly", [(now - number, DueDecision.RUN, seq) for number, seq in enumerate(seqs)])
 
@@ -75,8 +74,8 @@ def ran(tx: Tx, now: int, seqs: Sequence[int]) -> None:
 def test_no_page_reads_more_because_more_was_delivered(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.insight.bounded_queries._PATIENCE_S", 0)  # what is rare is looked for in one part,
-    monkeypatch.setattr("redrive.console.pages.deliveries._PATIENCE_S", 60)  # and each filter is counted without
+    monkeypatch.setattr("redrive.insight.bounded_queries._PATIENCE_S", 0)  # scan only one chunk
+    monkeypatch.setattr("redrive.console.pages.deliveries._PATIENCE_S", 60)  # always count filter suggestions
     growth_fill.prepare(database)
     with psycopg.connect(database, autocommit=True) as db:
         name = db.info.dbname

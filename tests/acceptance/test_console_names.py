@@ -1,4 +1,4 @@
-"""Whoever asks a page for a field by its name finds that one: a screen reader, or a click on its label."""
+"""Element IDs and labels are unique on each page, so that screen readers and label clicks find the right field."""
 
 from __future__ import annotations
 
