@@ -85,7 +85,7 @@ def press(client: TestClient, page: str, button: str, **fields: str) -> str:
 
 
 @pytest.mark.promise("console-recovery", "console-says-why")
-def test_the_whole_recovery_from_the_matrix_to_the_report(here: Night) -> None:
+def test_recovery_from_overview_to_report(here: Night) -> None:
     here.destination("accounting")
     here.publish(3)
     here.work()
@@ -147,7 +147,7 @@ def test_the_whole_recovery_from_the_matrix_to_the_report(here: Night) -> None:
 
 
 @pytest.mark.promise("console-says-why")
-def test_jobs_that_fail_name_their_handler_and_what_it_raised(here: Night) -> None:
+def test_failing_jobs_show_their_handler_and_error(here: Night) -> None:
     """These jobs have no destination to pause, and their side effects are unknown."""
     here.app.enqueue_many([JobSpec("job", {"n": n}, key=n, policy=ONCE) for n in range(6)], allow_unknown=True)
     here.work(RAISED)
@@ -162,7 +162,7 @@ def test_jobs_that_fail_name_their_handler_and_what_it_raised(here: Night) -> No
 
 
 @pytest.mark.promise("console-says-why")
-def test_the_first_page_says_what_is_in_the_way_of_work_that_has_waited_for_long(here: Night) -> None:
+def test_overview_explains_overdue_deliveries(here: Night) -> None:
     here.destination("portal")
     here.publish()
     here.work()
@@ -196,7 +196,7 @@ def test_the_first_page_says_what_is_in_the_way_of_work_that_has_waited_for_long
 
 
 @pytest.mark.promise("console-says-why")
-def test_what_died_before_the_last_hours_is_neither_forgotten_nor_left_behind(here: Night) -> None:
+def test_overview_includes_older_dead_letters(here: Night) -> None:
     here.destination("bank")
     here.publish(6)
     here.work(INVALID)
@@ -216,7 +216,7 @@ def test_what_died_before_the_last_hours_is_neither_forgotten_nor_left_behind(he
     assert "11 dead letters can be replayed to bank" in text(ops, link(home, "Plan a replay"))
 
 
-def test_a_viewer_is_told_whom_to_tell(here: Night) -> None:
+def test_viewer_is_referred_to_an_operator(here: Night) -> None:
     here.destination("portal")
     here.publish(6)
     here.work(UNAUTHORISED)
@@ -227,11 +227,11 @@ def test_a_viewer_is_told_whom_to_tell(here: Night) -> None:
     assert "--reason 'returned 401 since 08:00 UTC' --tenant acme" in page, "other tenants may have a portal too"
 
 
-def test_what_was_not_counted_is_not_called_none(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_uncounted_unknown_outcomes_are_not_shown_as_zero(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     here.destination("portal")
     here.publish(6)
     here.work(UNSURE)
-    monkeypatch.setattr("redrive.insight.overview._DOUBTED", 5)
+    monkeypatch.setattr("redrive.insight.overview._MAX_INSPECTED", 5)
     ops = here.browser()
     page = ops.get("/").text
     assert "Too many dead letters to check" in words(page)
@@ -240,9 +240,7 @@ def test_what_was_not_counted_is_not_called_none(here: Night, monkeypatch: pytes
     assert "unknown outcomes not counted" in text(ops, f"/destinations/{here.ids['portal']}")
 
 
-def test_what_may_wait_behind_all_that_was_looked_at_is_not_said_to_be_nothing(
-    here: Night, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_truncated_backlog_is_not_shown_as_empty(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("redrive.ledger.stats.load.LOOKED", 5)
     here.destination("portal")
     here.publish(9)
@@ -256,7 +254,7 @@ def test_what_may_wait_behind_all_that_was_looked_at_is_not_said_to_be_nothing(
     assert "portal acme healthy · 6+ not counted" in text(ops, "/destinations")
 
 
-def test_what_died_though_it_took_effect_is_told_apart_from_what_had_none(here: Night) -> None:
+def test_overview_separates_dead_letters_by_effect(here: Night) -> None:
     here.destination("bank")
     here.publish(5)
     here.work(UNAUTHORISED)
@@ -272,7 +270,7 @@ def test_what_died_though_it_took_effect_is_told_apart_from_what_had_none(here: 
     )
 
 
-def test_what_did_not_go_out_leads_to_a_new_plan_of_it(here: Night) -> None:
+def test_unsent_deliveries_link_to_a_new_plan(here: Night) -> None:
     bank = here.destination("bank")
     here.publish(4)
     here.work(INVALID)
@@ -287,7 +285,7 @@ def test_what_did_not_go_out_leads_to_a_new_plan_of_it(here: Night) -> None:
     assert "--since 1970" in again, "by the same choice"
 
 
-def test_a_new_plan_is_linked_where_its_address_says_the_same_choice_and_only_then(here: Night) -> None:
+def test_new_plan_is_linked_only_if_a_url_can_express_the_selection(here: Night) -> None:
     here.destination("bank")
     one, two, three, *_ = here.publish(5)
     here.work(INVALID)
@@ -310,7 +308,7 @@ def test_a_new_plan_is_linked_where_its_address_says_the_same_choice_and_only_th
         assert link(page, "Download as CSV") == f"/redrives/{plan.id}.csv"
 
 
-def test_what_was_skipped_since_it_is_dead_no_more_is_not_left_to_do(here: Night) -> None:
+def test_discarded_dead_letters_do_not_count_as_remaining(here: Night) -> None:
     here.destination("bank")
     one, _ = here.publish(2)
     here.work(INVALID)
@@ -323,7 +321,7 @@ def test_what_was_skipped_since_it_is_dead_no_more_is_not_left_to_do(here: Night
     assert "skipped discarded" in page
 
 
-def test_whoever_may_have_asked_is_not_told_to_approve_and_any_name_can_be_typed(here: Night) -> None:
+def test_requester_cannot_approve_and_confirmation_accepts_commas(here: Night) -> None:
     for tenant in ("Acme, Inc", "zoe"):
         here.destination("bank", tenant)
     here.publish(12, "Acme, Inc")
@@ -338,7 +336,7 @@ def test_whoever_may_have_asked_is_not_told_to_approve_and_any_name_can_be_typed
     assert here.app.plans.show(plan.id).approver == "boss"
 
 
-def test_what_was_closed_is_not_offered_again_whatever_is_reported_later(here: Night) -> None:
+def test_discarded_dead_letter_is_not_offered_after_late_reports(here: Night) -> None:
     here.destination("bank")
     (one,) = here.publish()
     here.work(INVALID)
@@ -351,7 +349,7 @@ def test_what_was_closed_is_not_offered_again_whatever_is_reported_later(here: N
     assert "Plan a replay" not in page
 
 
-def test_a_few_go_out_at_one_press(here: Night) -> None:
+def test_small_replay_starts_without_approval(here: Night) -> None:
     here.destination("portal")
     here.publish(3)
     here.work(INVALID)
@@ -370,7 +368,7 @@ def test_a_few_go_out_at_one_press(here: Night) -> None:
     assert "No action needed" in report
 
 
-def test_a_refused_form_keeps_what_was_filled_in_and_stands_on_its_own_page(here: Night) -> None:
+def test_rejected_form_keeps_its_input_and_page(here: Night) -> None:
     identifier = here.destination("portal")
     here.publish(3)
     here.work(INVALID)
@@ -402,7 +400,7 @@ def test_a_refused_form_keeps_what_was_filled_in_and_stands_on_its_own_page(here
     assert "to portal is running" in words(press(ops, page, "Replay 3", rate="9"))
 
 
-def test_what_failed_again_in_a_redrive_is_looked_at_by_itself(here: Night) -> None:
+def test_replay_report_links_to_only_its_own_failures(here: Night) -> None:
     here.destination("portal")
     (odd,) = here.publish(1)
     here.work(INVALID)
@@ -422,7 +420,7 @@ def test_what_failed_again_in_a_redrive_is_looked_at_by_itself(here: Night) -> N
     assert "Replay 1" in words(plan_page)
 
 
-def test_whoever_has_mended_and_tested_a_destination_is_not_told_to_pause_it(here: Night) -> None:
+def test_successful_test_removes_the_advice_to_pause(here: Night) -> None:
     bank = here.destination("bank")
     here.publish(3)
     here.work(UNAUTHORISED)
@@ -490,7 +488,7 @@ def arrived(client: TestClient, page: str) -> str:
 
 
 @pytest.mark.promise("console-late")
-def test_of_very_many_each_is_looked_at_beside_the_page_and_once(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_preview_runs_once_in_the_background(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     here.destination("portal")
     here.publish(3)
     here.work(INVALID)
@@ -517,7 +515,7 @@ def test_of_very_many_each_is_looked_at_beside_the_page_and_once(here: Night, mo
 
 
 @pytest.mark.promise("console-late")
-def test_a_plan_of_very_many_is_made_beside_the_page_and_once(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_plan_is_created_once_in_the_background(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     here.destination("portal")
     here.publish(3)
     here.work(INVALID)
@@ -543,7 +541,7 @@ def test_a_plan_of_very_many_is_made_beside_the_page_and_once(here: Night, monke
 
 
 @pytest.mark.promise("console-late")
-def test_a_plan_is_made_while_others_look_at_very_many(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_previews_do_not_block_plan_creation(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     here.destination("portal")
     here.publish(3)
     here.work(INVALID)
@@ -557,9 +555,7 @@ def test_a_plan_is_made_while_others_look_at_very_many(here: Night, monkeypatch:
 
 
 @pytest.mark.promise("console-late")
-def test_a_look_at_very_many_that_was_lost_is_told_until_somebody_tries_again(
-    here: Night, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_background_error_is_shown_until_retried(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     here.destination("portal")
     here.publish(12)
     here.work(INVALID)
@@ -584,7 +580,7 @@ def test_a_look_at_very_many_that_was_lost_is_told_until_somebody_tries_again(
     assert "Nothing has changed" in words(arrived(ops, ops.get(link(lost, "Check again")).text))
 
 
-def test_a_few_that_are_sent_twice_are_one_plan(here: Night) -> None:
+def test_double_submission_creates_one_plan(here: Night) -> None:
     here.destination("portal")
     here.publish(3)
     here.work(INVALID)
@@ -595,7 +591,7 @@ def test_a_few_that_are_sent_twice_are_one_plan(here: Night) -> None:
     assert len(here.app.plans.list()) == 1
 
 
-def test_what_would_be_refused_is_not_offered(here: Night) -> None:
+def test_forbidden_plan_is_not_offered(here: Night) -> None:
     here.destination("portal")
     here.destination("bank", "zoe")
     here.publish(2)
@@ -611,7 +607,7 @@ def test_what_would_be_refused_is_not_offered(here: Night) -> None:
     assert link(denied.text, "Back") == page.removeprefix("http://testserver")
 
 
-def test_rotating_a_secret_is_offered_only_to_those_who_may(here: Night) -> None:
+def test_secret_rotation_is_offered_only_to_unrestricted_admins(here: Night) -> None:
     at = f"/destinations/{here.destination('portal', secrets=(SigningSecret('env:OLD'),))}"
     people = {
         here.browser("ops", Role.OPERATOR): False,
@@ -627,9 +623,7 @@ def test_rotating_a_secret_is_offered_only_to_those_who_may(here: Night) -> None
 
 @pytest.mark.promise("console-as-shown")
 @pytest.mark.parametrize("quick", [3_000, 1], ids=["few", "very many"])
-def test_a_button_does_what_its_page_has_shown_or_nothing(
-    here: Night, quick: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_stale_preview_creates_no_plan(here: Night, quick: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("redrive.console.background_queries.QUICK", quick)
     for name in ("portal", "bank"):
         here.destination(name)
@@ -660,9 +654,7 @@ def test_a_button_does_what_its_page_has_shown_or_nothing(
     assert here.app.plans.list()[0].selected == 6
 
 
-def test_what_dies_while_a_plan_is_looked_at_or_later_is_not_in_it(
-    here: Night, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_plan_excludes_dead_letters_newer_than_the_preview(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     here.destination("portal")
     here.publish(3)
     here.work(INVALID)
@@ -687,9 +679,7 @@ def test_what_dies_while_a_plan_is_looked_at_or_later_is_not_in_it(
 
 
 @pytest.mark.promise("console-late")
-def test_what_has_changed_since_a_plan_was_made_is_looked_up_for_who_asks(
-    here: Night, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_plan_changes_are_computed_on_request(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     here.destination("portal")
     here.publish(12)
     here.work(INVALID)
@@ -720,7 +710,7 @@ def test_what_has_changed_since_a_plan_was_made_is_looked_up_for_who_asks(
     assert "5 more now match" in words(arrived(other, other.get(link(seen, "Check again")).text))
 
 
-def test_a_deliverys_page_says_what_comes_next_and_whether_it_may_be_replayed(here: Night) -> None:
+def test_delivery_page_shows_next_step_and_replay_safety(here: Night) -> None:
     here.destination("bank", policy=Policy(max_attempts=3, max_age=HOUR, on_unknown=OnUnknown.HOLD))
     here.destination("portal", policy=Policy(max_attempts=3, max_age=HOUR, base=60 * SECOND, cap=60 * SECOND))
     bank, portal = here.to("bank", "portal")
@@ -747,7 +737,7 @@ def test_a_deliverys_page_says_what_comes_next_and_whether_it_may_be_replayed(he
 
 
 @pytest.mark.promise("console-doubts")
-def test_who_resumes_is_told_what_of_that_which_waits_may_have_taken_effect(here: Night) -> None:
+def test_resume_warns_about_unknown_outcomes(here: Night) -> None:
     bank = here.destination("bank", policy=Policy(max_attempts=5, max_age=24 * HOUR, base=60 * SECOND, cap=60 * SECOND))
     doubted = here.publish(3)
     here.work(UNSURE)
@@ -785,7 +775,7 @@ def test_who_resumes_is_told_what_of_that_which_waits_may_have_taken_effect(here
 
 
 @pytest.mark.promise("console-doubts")
-def test_what_may_have_taken_effect_is_held_and_then_let_go_or_cancelled(here: Night) -> None:
+def test_unknown_outcome_can_be_held_then_released_or_cancelled(here: Night) -> None:
     """The delivery would retry automatically, so an operator must be able to hold it while checking."""
     here.destination("bank", policy=Policy(max_attempts=5, max_age=24 * HOUR, base=SECOND, cap=SECOND))
     unpaid, paid = here.publish(2)
@@ -813,16 +803,14 @@ def test_what_may_have_taken_effect_is_held_and_then_let_go_or_cancelled(here: N
     assert "Hold delivery" not in eve.get(f"/deliveries/{waits}").text
 
 
-def test_what_is_in_doubt_is_found_and_held_behind_very_many_that_are_newer(
-    here: Night, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_unknown_outcomes_are_found_behind_a_large_backlog(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     bank = here.destination("bank", policy=Policy(max_attempts=5, max_age=24 * HOUR, base=HOUR, cap=HOUR))
     doubted = here.publish(2)
     here.work(UNSURE)
     here.publish(20)
     monkeypatch.setattr("redrive.ledger.queries.builder.LIVE_DRIVES", 5)
-    monkeypatch.setattr("redrive.insight.bounded_queries._PATIENCE_S", 0)
-    monkeypatch.setattr("redrive.insight.bounded_queries._PART", 5)
+    monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0)
+    monkeypatch.setattr("redrive.insight.bounded_queries._CHUNK_ROWS", 5)
     ops = here.browser("ops", Role.OPERATOR)
     page = ops.get(f"/deliveries?state=waiting&doubt=1&destination={bank}").text
     assert set(re.findall(r"/deliveries/(dlv_\w+)", page)) == set(doubted)
@@ -831,13 +819,11 @@ def test_what_is_in_doubt_is_found_and_held_behind_very_many_that_are_newer(
 
 
 @pytest.mark.promise("console-doubts")
-def test_all_that_match_are_held_however_far_they_are_and_nothing_else(
-    here: Night, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("redrive.insight.bounded_queries._PATIENCE_S", 0.0)
-    monkeypatch.setattr("redrive.insight.bounded_queries._PART", 3)
+def test_bulk_hold_affects_exactly_the_matching_deliveries(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0.0)
+    monkeypatch.setattr("redrive.insight.bounded_queries._CHUNK_ROWS", 3)
     monkeypatch.setattr("redrive.ledger.queries.builder.LIVE_DRIVES", 5)
-    monkeypatch.setattr("redrive.console.pages.deliveries._AT_ONCE", 5)
+    monkeypatch.setattr("redrive.console.pages.deliveries._MAX_HOLDS", 5)
     here.destination("bank", event_types=("lease.*",), policy=Policy(max_attempts=5, max_age=24 * HOUR))
     here.destination("portal", event_types=("other.*",))
     later = here.publish(2)
@@ -857,7 +843,7 @@ def test_all_that_match_are_held_however_far_they_are_and_nothing_else(
     assert "may remain" not in words(page)
 
 
-def test_pages_say_what_operators_had_misread(here: Night) -> None:
+def test_pages_explain_pauses_final_attempts_and_policy_changes(here: Night) -> None:
     bank, shop = here.destination("bank"), here.destination("shop")
     here.publish()
     here.work(BUSY)
@@ -872,7 +858,7 @@ def test_pages_say_what_operators_had_misread(here: Night) -> None:
     assert "apply only to new deliveries" in text(ops, f"/destinations/{shop}/settings")
 
 
-def test_what_is_being_attempted_is_cancelled_when_that_ends(here: Night) -> None:
+def test_running_delivery_is_cancelled_after_its_attempt(here: Night) -> None:
     here.destination("bank", policy=Policy(max_attempts=5, max_age=24 * HOUR))
     (one,) = here.publish()
     (lease,) = here.desk.reserve(1)
@@ -883,7 +869,7 @@ def test_what_is_being_attempted_is_cancelled_when_that_ends(here: Night) -> Non
     assert here.app.operations.show(one).disposition == "cancelled"
 
 
-def test_what_a_receiver_has_confirmed_is_closed(here: Night) -> None:
+def test_dead_letter_can_be_discarded_or_replayed_after_review(here: Night) -> None:
     here.destination("bank", policy=Policy(max_attempts=3, max_age=HOUR, on_unknown=OnUnknown.HOLD))
     first, second = here.publish(2)
     here.work(UNSURE)
@@ -905,7 +891,7 @@ def test_what_a_receiver_has_confirmed_is_closed(here: Night) -> None:
     assert "No open dead letter matches." in text(ops, f"/redrives/new?destination={here.ids['portal']}")
 
 
-def test_what_may_be_done_twice_is_said_before_it_goes_out(here: Night) -> None:
+def test_preview_warns_about_duplicates(here: Night) -> None:
     """A webhook's policy replays unknown outcomes, whether or not the receiver deduplicates."""
     identifier = here.destination("bank")
     here.publish(2)
@@ -928,7 +914,7 @@ def test_what_may_be_done_twice_is_said_before_it_goes_out(here: Night) -> None:
     assert "Check with bank" in text(ops, f"/deliveries/{doubted}")
 
 
-def test_whatever_is_paused_can_be_resumed_on_a_page(here: Night) -> None:
+def test_every_kind_of_pause_can_be_resumed(here: Night) -> None:
     here.destination("portal")
     here.publish(2)
     bank = here.destination("bank", "zoe", policy=Policy(max_attempts=5, max_age=24 * HOUR, base=HOUR, cap=HOUR))
@@ -959,7 +945,7 @@ def test_whatever_is_paused_can_be_resumed_on_a_page(here: Night) -> None:
     assert "Nothing is paused" in text(ops, "/pauses")
 
 
-def test_a_paused_destination_is_tested_and_says_whether_it_works(here: Night) -> None:
+def test_paused_destination_shows_its_test_result(here: Night) -> None:
     with receiver() as server:
         guard = AddressPolicy.build(["127.0.0.0/8"], [server.port], allow_http=True)
         with Redrive(here.desk.url, environment="test", clock=here.desk.clock, address_policy=guard) as app:
@@ -993,7 +979,7 @@ def test_a_paused_destination_is_tested_and_says_whether_it_works(here: Night) -
 
 
 @pytest.mark.promise("console-settings")
-def test_a_destinations_settings_are_changed_on_a_page_and_nobodys_change_is_lost(here: Night) -> None:
+def test_settings_form_saves_changes_and_detects_conflicts(here: Night) -> None:
     identifier = here.destination("portal")
     at, registry = f"/destinations/{identifier}/settings", here.app.destinations
     ops = here.browser("ops", Role.OPERATOR)
@@ -1039,7 +1025,7 @@ def test_a_destinations_settings_are_changed_on_a_page_and_nobodys_change_is_los
     assert registry.get(identifier).settings.secrets[0].ref == "env:NEW"
 
 
-def test_a_destinations_limits_are_changed_on_a_page_which_says_who_has_set_them(here: Night) -> None:
+def test_limits_form_saves_changes_and_shows_their_author(here: Night) -> None:
     identifier = here.destination("portal")
     ops = here.browser("ops", Role.OPERATOR)
     page = ops.get(f"/destinations/{identifier}").text
@@ -1059,7 +1045,7 @@ def test_a_destinations_limits_are_changed_on_a_page_which_says_who_has_set_them
 
 
 @pytest.mark.promise("console-settings")
-def test_who_changes_one_limit_leaves_what_somebody_else_has_set_meanwhile(here: Night) -> None:
+def test_limits_form_preserves_concurrent_changes(here: Night) -> None:
     portal = here.destination("portal")
     ops, gate = here.browser("ops", Role.OPERATOR), Gate(GateKind.DESTINATION, portal)
 
@@ -1076,7 +1062,7 @@ def test_who_changes_one_limit_leaves_what_somebody_else_has_set_meanwhile(here:
     assert permitted() == ("5/s", 2), "how it is now, with what was filled in"
 
 
-def test_a_test_says_nothing_of_what_was_changed_after_it(here: Night) -> None:
+def test_settings_change_invalidates_the_last_test(here: Night) -> None:
     bank = here.destination("bank")
     here.publish(3)
     here.work(UNAUTHORISED)
@@ -1098,7 +1084,7 @@ def test_a_test_says_nothing_of_what_was_changed_after_it(here: Night) -> None:
     assert "Every attempt since 08:00 UTC has failed" in text(ops, at)
 
 
-def test_destinations_of_one_name_are_told_apart(here: Night) -> None:
+def test_destinations_with_the_same_name_are_distinguished(here: Night) -> None:
     own, other = (here.destination("accounting", tenant) for tenant in ("default", "zoe"))
     here.publish(6, "default")
     here.work(UNAUTHORISED)
@@ -1117,7 +1103,7 @@ def test_destinations_of_one_name_are_told_apart(here: Night) -> None:
 
 
 @pytest.mark.promise("console-says-why")
-def test_a_redrive_that_no_worker_takes_further_is_not_said_to_go_out(here: Night) -> None:
+def test_replay_without_a_worker_is_shown_as_waiting(here: Night) -> None:
     here.destination("portal")
     here.publish(3)
     here.work(INVALID)
@@ -1133,7 +1119,7 @@ def test_a_redrive_that_no_worker_takes_further_is_not_said_to_go_out(here: Nigh
     assert "No worker is running" not in text(here.browser("zoe's", Role.OPERATOR, ["zoe"]), "/"), "nothing waits there"
 
 
-def test_what_is_halted_when_its_approval_ends_takes_a_new_plan(here: Night) -> None:
+def test_halted_replay_needs_a_new_plan_after_approval_expires(here: Night) -> None:
     here.destination("portal")
     here.publish(12)
     here.work(INVALID)
@@ -1151,7 +1137,7 @@ def test_what_is_halted_when_its_approval_ends_takes_a_new_plan(here: Night) -> 
     assert "12 dead letters can be replayed to portal" in text(ops, link(page, "Plan a replay"))
 
 
-def test_an_approver_is_sent_to_where_the_console_stands(here: Night) -> None:
+def test_approval_link_uses_the_public_url(here: Night) -> None:
     here.destination("portal")
     here.publish(12)
     here.work(INVALID)
@@ -1163,7 +1149,7 @@ def test_an_approver_is_sent_to_where_the_console_stands(here: Night) -> None:
         assert f"{public}/redrive/redrives/{plan.id} " in text(there, f"/redrive/redrives/{plan.id}")
 
 
-def test_what_was_done_lately_is_said_at_the_head(here: Night) -> None:
+def test_headlines_summarize_recent_activity(here: Night) -> None:
     here.desk.pass_time(16 * HOUR - SECOND)
     ops = here.browser()
     here.desk.pass_time(2 * SECOND)
@@ -1179,7 +1165,7 @@ def test_what_was_done_lately_is_said_at_the_head(here: Night) -> None:
     assert "healthy · · · · 12.5 ms 00:00:01" in text(ops, "/destinations")
 
 
-def test_sweeps_and_schedules_tell_what_became_of_each_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sweeps_page_shows_the_result_of_each_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     ok("init")
@@ -1221,7 +1207,7 @@ def test_sweeps_and_schedules_tell_what_became_of_each_run(tmp_path: Path, monke
         app.close()
 
 
-def test_a_sweep_that_stopped_halfway_is_not_under_way(tmp_path: Path) -> None:
+def test_failed_sweep_is_not_shown_as_running(tmp_path: Path) -> None:
     with swept(tmp_path) as app:
         ops = TestClient(Console(app), headers=OWN)
         ops.post("/sign-in", data={"token": app.tokens.create("ada", Role.VIEWER)[0]})
@@ -1232,7 +1218,7 @@ def test_a_sweep_that_stopped_halfway_is_not_under_way(tmp_path: Path) -> None:
     assert re.search(r"kept for 180 d; version \w+", one)
 
 
-def test_a_sweep_that_was_switched_off_is_not_complete(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_disabled_sweep_is_not_shown_as_complete(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     ok("init")
@@ -1250,7 +1236,7 @@ def test_a_sweep_that_was_switched_off_is_not_complete(tmp_path: Path, monkeypat
     assert "acme disabled 3 · · · · 3" in page
 
 
-def test_workers_that_are_not_seen_any_more_are_told_of(here: Night) -> None:
+def test_workers_page_reports_missing_workers(here: Night) -> None:
     here.destination("portal")
     here.publish()
     here.work()
@@ -1266,7 +1252,7 @@ def test_workers_that_are_not_seen_any_more_are_told_of(here: Night) -> None:
     assert "No worker is healthy; one on host-a was last seen 1 min 40 s ago" in text(ops, "/workers")
 
 
-def test_lists_filter_page_and_say_when_nothing_matches(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_list_filters_pagination_and_empty_results(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     here.destination("portal")
     found = here.publish(55)
     here.work(INVALID)
@@ -1281,8 +1267,8 @@ def test_lists_filter_page_and_say_when_nothing_matches(here: Night, monkeypatch
     assert ops.get("/deliveries?q=portal").url.path == f"/destinations/{here.ids['portal']}"
     assert found[-1] in ops.get("/deliveries?q=lease.paid&since=1h").text
     assert re.findall(r"/deliveries/(dlv_\w+)", ops.get("/deliveries?q=E-4").text) == [found[3]]
-    monkeypatch.setattr("redrive.insight.bounded_queries._PATIENCE_S", 0)
-    monkeypatch.setattr("redrive.insight.bounded_queries._PART", 30)
+    monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0)
+    monkeypatch.setattr("redrive.insight.bounded_queries._CHUNK_ROWS", 30)
     rare = ops.get("/deliveries?state=delivered").text
     assert "No matches among the newest" in words(rare)
     assert "No deliveries match" not in words(rare), "older deliveries have not been searched yet"
@@ -1297,7 +1283,7 @@ def test_lists_filter_page_and_say_when_nothing_matches(here: Night, monkeypatch
         assert ops.get(path).status_code == 422, path
 
 
-def test_work_is_found_by_what_its_producer_calls_it_whoever_it_is_of(here: Night) -> None:
+def test_search_finds_keys_across_tenants(here: Night) -> None:
     """Covers the last of many tenants, an event ID that looks like a type, and a tenant without destinations."""
     for number in range(25):
         here.destination(f"hook-{number:02}", f"t{number:02}")
@@ -1310,7 +1296,7 @@ def test_work_is_found_by_what_its_producer_calls_it_whoever_it_is_of(here: Nigh
     assert ops.get("/deliveries?q=lease.paid").url.query == b"event=lease.paid&since=24h"
 
 
-def test_a_search_under_a_tab_stays_under_it(here: Night) -> None:
+def test_search_keeps_the_selected_tab(here: Night) -> None:
     portal = here.destination("portal")
     (dead,) = here.publish()
     here.work(INVALID)
@@ -1328,7 +1314,7 @@ def test_a_search_under_a_tab_stays_under_it(here: Night) -> None:
     assert ops.get("/deliveries?q=portal&state=dead").url.query == f"destination={portal}&state=dead".encode()
 
 
-def test_tabs_say_how_many_there_are_and_what_died_is_not_taken_for_what_was_accepted(here: Night) -> None:
+def test_tabs_show_counts_and_distinguish_failure_time_from_accept_time(here: Night) -> None:
     here.destination("portal", policy=Policy(max_attempts=2, max_age=24 * HOUR, base=HOUR, cap=HOUR))
     here.publish(4)
     here.work(INVALID)
@@ -1349,7 +1335,7 @@ def test_tabs_say_how_many_there_are_and_what_died_is_not_taken_for_what_was_acc
     assert words(ops.get(link(page, "view them")).text).count("failed 10:00:00") == 3
 
 
-def test_what_each_filter_keeps_out_is_counted(here: Night) -> None:
+def test_empty_result_counts_matches_without_each_filter(here: Night) -> None:
     here.destination("portal")
     here.publish(3)
     here.work(INVALID)
@@ -1362,7 +1348,7 @@ def test_what_each_filter_keeps_out_is_counted(here: Night) -> None:
     assert "in any state not counted" in text(own, "/deliveries?state=held&category=http_4xx")
 
 
-def test_a_time_has_two_ends(here: Night) -> None:
+def test_custom_time_range(here: Night) -> None:
     here.destination("portal")
     here.publish(2)
     here.work(INVALID)
@@ -1378,9 +1364,7 @@ def test_a_time_has_two_ends(here: Night) -> None:
 
 
 @pytest.mark.promise("console-halts-all")
-def test_everything_that_goes_out_is_halted_at_one_press_also_while_the_ledger_does_not_answer(
-    here: Night, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_halt_all_is_offered_during_a_ledger_outage(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     here.destination("portal")
     dead = here.publish(3)
     here.work(INVALID)
@@ -1406,7 +1390,7 @@ def test_everything_that_goes_out_is_halted_at_one_press_also_while_the_ledger_d
     assert link(ops.get("/nothing").text, "Sweeps") == "/sweeps"
 
 
-def test_an_approver_sees_what_is_checked_and_how_the_canary_ended(here: Night) -> None:
+def test_approver_sees_checks_and_canary_results(here: Night) -> None:
     here.destination("portal")
     dead = here.publish(25)
     here.work(INVALID)
@@ -1425,7 +1409,7 @@ def test_an_approver_sees_what_is_checked_and_how_the_canary_ended(here: Night) 
 
 
 @pytest.mark.promise("console-text")
-def test_what_users_wrote_stays_text(here: Night) -> None:
+def test_user_text_is_escaped(here: Night) -> None:
     evil = "<script>alert(1)</script>"
     here.destination("portal", tenant=evil)
     (delivery,) = here.publish(1, evil)
@@ -1453,14 +1437,14 @@ def test_what_users_wrote_stays_text(here: Night) -> None:
         assert not re.search(r'(?:src|href|action)="(?:https?:)?//|style=| on\w+=', page)
 
 
-def test_the_audit_comes_as_csv_too(here: Night) -> None:
+def test_audit_log_exports_as_csv(here: Night) -> None:
     here.destination("portal")
     answer = here.browser().get("/audit.csv?action=destination")
     assert answer.headers["content-type"] == "text/csv; charset=utf-8"
     assert [line.split(",")[5] for line in answer.text.splitlines()] == ["action", "destination.add"]
 
 
-def test_a_ledger_that_cannot_be_opened_is_said(tmp_path: Path) -> None:
+def test_unreadable_ledger_returns_503(tmp_path: Path) -> None:
     (tmp_path / "ledger.db").write_bytes(b"no database" * 1000)
     ada = Actor("ada", Role.ADMIN, "console")
     with Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
@@ -1469,7 +1453,7 @@ def test_a_ledger_that_cannot_be_opened_is_said(tmp_path: Path) -> None:
     assert "is not a SQLite database" in words(answer.text)
 
 
-def test_a_defect_is_said_and_the_log_has_it(
+def test_unexpected_error_is_logged_with_a_request_id(
     here: Night, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     ops = here.browser()

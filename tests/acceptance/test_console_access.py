@@ -40,7 +40,7 @@ def entries(here: Night) -> int:
 
 
 @pytest.mark.promise("console-closed")
-def test_nothing_is_shown_before_somebody_has_signed_in(here: Night) -> None:
+def test_every_page_requires_sign_in(here: Night) -> None:
     here.destination("unseen")
     stranger = TestClient(Console(here.app), headers=OWN, follow_redirects=False)
     for path in PAGES:
@@ -64,7 +64,7 @@ def test_nothing_is_shown_before_somebody_has_signed_in(here: Night) -> None:
 
 
 @pytest.mark.promise("console-closed")
-def test_a_link_signs_in_once_and_a_session_ends_when_somebody_signs_out(here: Night) -> None:
+def test_link_works_once_and_sign_out_ends_the_session(here: Night) -> None:
     browser = TestClient(Console(here.app), headers=OWN, follow_redirects=False)
     link = f"/sign-in/{here.app.tokens.link('ada', Role.ADMIN)}"
     assert browser.head(link).status_code == 200, "to look whether it is there uses nothing up"
@@ -81,7 +81,7 @@ def test_a_link_signs_in_once_and_a_session_ends_when_somebody_signs_out(here: N
 
 
 @pytest.mark.promise("console-closed")
-def test_what_is_pressed_after_a_session_has_ended_is_not_done_says_so_and_can_be_done(here: Night) -> None:
+def test_form_can_be_resubmitted_after_the_session_expires(here: Night) -> None:
     """This matters most for Halt: an operator who believes that a replay has stopped will not check again."""
     portal = here.destination("portal")
     here.publish(3)
@@ -114,7 +114,7 @@ def test_what_is_pressed_after_a_session_has_ended_is_not_done_says_so_and_can_b
     assert (pause.reason, pause.until_at) == ("ticket <4711>", pause.paused_at + 4 * HOUR)
 
 
-def test_ten_wrong_tokens_in_a_minute_keep_out_the_wrong_ones_alone(
+def test_sign_in_rate_limit_blocks_only_invalid_tokens(
     here: Night, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     clock = [0.0]
@@ -136,7 +136,7 @@ def test_ten_wrong_tokens_in_a_minute_keep_out_the_wrong_ones_alone(
 @pytest.mark.parametrize(
     "next_", ["//evil.example", "https://evil.example", "/\\evil.example", "\n//evil.example", "evil"]
 )
-def test_signing_in_leads_nowhere_else(here: Night, next_: str) -> None:
+def test_sign_in_has_no_open_redirect(here: Night, next_: str) -> None:
     browser = TestClient(Console(here.app), headers=OWN, follow_redirects=False)
     answer = browser.post("/sign-in", data={"token": here.token("ada"), "next": next_})
     assert (answer.status_code, answer.headers["location"]) == (303, "/")
@@ -157,7 +157,7 @@ def test_signing_in_leads_nowhere_else(here: Night, next_: str) -> None:
         ({}, False),
     ],
 )
-def test_only_the_consoles_own_pages_can_post(here: Night, headers: dict[str, str], taken: bool) -> None:
+def test_cross_site_posts_are_rejected(here: Night, headers: dict[str, str], taken: bool) -> None:
     identifier = here.destination("portal")
     ops = here.browser()
     del ops.headers["sec-fetch-site"]
@@ -167,7 +167,7 @@ def test_only_the_consoles_own_pages_can_post(here: Night, headers: dict[str, st
 
 
 @pytest.mark.promise("console-posts")
-def test_what_no_form_of_the_console_posts_is_refused(here: Night) -> None:
+def test_malformed_posts_are_rejected(here: Night) -> None:
     path = f"/destinations/{here.destination('portal')}/pause"
     ops = here.browser()
     assert ops.post(path, json={"reason": "x"}).status_code == 422
@@ -183,7 +183,7 @@ def test_what_no_form_of_the_console_posts_is_refused(here: Night) -> None:
 
 
 @pytest.mark.promise("console-refusals")
-def test_a_viewer_looks_at_everything_and_changes_nothing(here: Night) -> None:
+def test_viewer_is_read_only(here: Night) -> None:
     here.destination("portal")
     (delivery,) = here.publish()
     here.work(INVALID)
@@ -209,7 +209,7 @@ def test_a_viewer_looks_at_everything_and_changes_nothing(here: Night) -> None:
 
 
 @pytest.mark.promise("console-posts", "console-refusals")
-def test_what_other_sites_post_is_in_the_audit_and_cannot_fill_it(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cross_site_posts_are_audited_at_a_limited_rate(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     clock = [0.0]
     monkeypatch.setattr("redrive.auth.denials.time", SimpleNamespace(monotonic=lambda: clock[0]))
     path, evil = f"/destinations/{here.destination('portal')}/pause", {"sec-fetch-site": "cross-site"}
@@ -231,9 +231,7 @@ def test_what_other_sites_post_is_in_the_audit_and_cannot_fill_it(here: Night, m
 
 
 @pytest.mark.promise("console-refusals")
-def test_a_flood_of_refusals_is_counted_and_does_not_fill_the_audit(
-    here: Night, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_excess_denials_are_counted_instead_of_audited(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     clock = [0.0]
     monkeypatch.setattr("redrive.auth.denials.time", SimpleNamespace(monotonic=lambda: clock[0]))
     refusals, before = Refusals(here.app), entries(here)
@@ -247,7 +245,7 @@ def test_a_flood_of_refusals_is_counted_and_does_not_fill_the_audit(
 
 
 @pytest.mark.promise("console-metrics")
-def test_prometheus_reads_the_metrics_with_a_token_that_may_see_everybodys_work(here: Night) -> None:
+def test_metrics_require_an_all_tenants_token(here: Night) -> None:
     here.destination("hidden")
     stranger = TestClient(Console(here.app))
 
@@ -294,17 +292,15 @@ def others_did(here: Night, tenant: str, name: str) -> dict[str, str]:
 
 @pytest.mark.promise("console-tenants", "api-event-types")
 @pytest.mark.parametrize("by", ["tenant", "event type"])
-def test_whatever_is_done_with_others_work_ones_own_pages_are_the_same(
-    tmp_path: Path, by: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_hidden_work_does_not_affect_any_page(tmp_path: Path, by: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Two ledgers that differ only in another tenant's or event type's work render identical pages.
 
     The hidden work happens before, between and during the user's own deliveries.
     """
     for page in ("deliveries", "redrives"):
         monkeypatch.setattr(f"redrive.console.pages.{page}._PAGE", 1)
-    monkeypatch.setattr("redrive.insight.bounded_queries._PATIENCE_S", 0)
-    monkeypatch.setattr("redrive.insight.bounded_queries._PART", 3)
+    monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0)
+    monkeypatch.setattr("redrive.insight.bounded_queries._CHUNK_ROWS", 3)
     others = "zoe" if by == "tenant" else "acme"
     limits = {"tenants": ["acme"]} if by == "tenant" else {"event_types": ["lease.**"]}
     seen: list[dict[str, str]] = []
@@ -365,7 +361,7 @@ def test_whatever_is_done_with_others_work_ones_own_pages_are_the_same(
 
 
 @pytest.mark.promise("console-tenants")
-def test_no_address_and_no_form_tells_whether_another_tenants_delivery_is_there(here: Night) -> None:
+def test_responses_do_not_reveal_another_tenants_delivery(here: Night) -> None:
     for tenant in ("acme", "zoe"):
         here.destination(f"{tenant}-hooks", tenant)
     ada = here.browser("ada", Role.OPERATOR, ["acme"])
@@ -383,7 +379,7 @@ def test_no_address_and_no_form_tells_whether_another_tenants_delivery_is_there(
         assert ada.get(f"/deliveries?after={here.app.operations.cursor(own)}").status_code == 200
 
 
-def test_who_may_see_several_tenants_works_for_each_of_them(here: Night) -> None:
+def test_multi_tenant_user_can_switch_tenants(here: Night) -> None:
     """The user views one tenant at a time, and every link preserves the choice."""
     here.destination("portal")
     bank = here.destination("bank", "zoe")
@@ -408,7 +404,7 @@ def test_who_may_see_several_tenants_works_for_each_of_them(here: Night) -> None
 
 @pytest.mark.promise("console-mounts")
 @pytest.mark.parametrize("prefix", ["/ops", "/a/b"])
-def test_it_works_under_any_path_of_another_application(here: Night, prefix: str) -> None:
+def test_console_mounts_under_any_path(here: Night, prefix: str) -> None:
     here.destination("portal")
     here.publish()
     here.work(INVALID)
@@ -436,7 +432,7 @@ def test_it_works_under_any_path_of_another_application(here: Night, prefix: str
 
 
 @pytest.mark.promise("console-mounts")
-def test_the_application_around_it_may_say_who_asks(here: Night) -> None:
+def test_host_application_can_authenticate_users(here: Night) -> None:
     async def known(request: Request) -> Actor | None:
         name = request.headers.get("x-user")
         return None if name is None else Actor(name, Role.OPERATOR, "console")
@@ -458,7 +454,7 @@ def test_the_application_around_it_may_say_who_asks(here: Night) -> None:
     assert (entry.entry.actor, entry.entry.role, entry.entry.source) == ("ada", "operator", "console")
 
 
-def test_the_theme_goes_round(here: Night) -> None:
+def test_theme_cycles(here: Night) -> None:
     ops = here.browser()
     seen = []
     for _ in range(3):
@@ -469,7 +465,7 @@ def test_the_theme_goes_round(here: Night) -> None:
 
 
 @pytest.mark.promise("console-tenants", "api-tenants")
-def test_how_others_fare_at_a_destination_that_handlers_share_is_not_told(here: Night) -> None:
+def test_shared_destination_health_is_hidden_from_tenants(here: Night) -> None:
     once = Policy(max_attempts=1, max_age=HOUR)
     jobs = [JobSpec("job", {}, key=key, tenant="acme", destination="far", policy=once) for key in (1, 2)]
     dead = here.app.enqueue_many(jobs[:1], allow_unknown=True)[0].delivery_id

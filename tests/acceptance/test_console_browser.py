@@ -122,7 +122,7 @@ def faults(page: Page, name: str, *, frame: bool = False, looks: Iterable[int] =
 
 
 @pytest.mark.promise("console-accessible")
-def test_axe_finds_nothing_and_no_page_is_wider_than_its_screen(chromium: Browser, here: Night) -> None:
+def test_pages_are_accessible_and_fit_the_viewport(chromium: Browser, here: Night) -> None:
     dead, other = here.app.operations.dead().items[0].delivery, here.publish()[0]
     here.work(BUSY)
     plans, releases = here.app.plans, here.app.releases
@@ -161,7 +161,7 @@ def test_axe_finds_nothing_and_no_page_is_wider_than_its_screen(chromium: Browse
 
 
 @pytest.mark.promise("console-accessible")
-def test_axe_finds_nothing_where_somebody_is_kept_out(chromium: Browser, here: Night) -> None:
+def test_sign_in_and_denial_pages_are_accessible(chromium: Browser, here: Night) -> None:
     with served(here) as address:
         page = chromium.new_page()
         page.goto(address)
@@ -185,7 +185,7 @@ def test_axe_finds_nothing_where_somebody_is_kept_out(chromium: Browser, here: N
 
 
 @pytest.mark.promise("console-accessible")
-def test_axe_finds_nothing_on_the_pages_of_sweeps(chromium: Browser, tmp_path: Path) -> None:
+def test_sweep_pages_are_accessible(chromium: Browser, tmp_path: Path) -> None:
     with swept(tmp_path) as app:
         shown = SimpleNamespace(app=app)
         with served(shown) as address, person(chromium, shown, address, "ada", Role.ADMIN, still=True) as page:
@@ -197,7 +197,7 @@ def test_axe_finds_nothing_on_the_pages_of_sweeps(chromium: Browser, tmp_path: P
     assert wrong == [], "\n".join(wrong)
 
 
-def test_what_is_new_comes_by_itself_and_keys_work(chromium: Browser, here: Night) -> None:
+def test_automatic_refresh_and_shortcuts(chromium: Browser, here: Night) -> None:
     with served(here) as address, person(chromium, here, address, "ada", Role.ADMIN) as page:
         page.keyboard.press("/")
         assert page.evaluate("document.activeElement.id") == "find"
@@ -215,7 +215,7 @@ def test_what_is_new_comes_by_itself_and_keys_work(chromium: Browser, here: Nigh
         assert re.search("/help$", page.url)
 
 
-def test_a_page_is_not_asked_for_again_before_it_has_come(chromium: Browser, here: Night) -> None:
+def test_refresh_requests_do_not_overlap(chromium: Browser, here: Night) -> None:
     with served(here) as address, person(chromium, here, address, "ada", Role.ADMIN) as page:
         page.add_init_script(
             "window.asked = []; window.fetch = (url) => new Promise((answer) => asked.push({ url, answer }))"
@@ -231,7 +231,9 @@ def test_a_page_is_not_asked_for_again_before_it_has_come(chromium: Browser, her
 
 
 @pytest.mark.promise("console-late")
-def test_what_is_late_comes_by_itself(chromium: Browser, here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_background_preview_appears_automatically(
+    chromium: Browser, here: Night, monkeypatch: pytest.MonkeyPatch
+) -> None:
     slowly = Slowly(monkeypatch)
     with served(here) as address, person(chromium, here, address, "ada", Role.ADMIN) as page:
         page.goto(f"{address}/redrives/new?tenant=acme")
@@ -243,7 +245,7 @@ def test_what_is_late_comes_by_itself(chromium: Browser, here: Night, monkeypatc
 
 
 @pytest.mark.promise("console-late")
-def test_a_plan_of_very_many_that_cannot_be_made_says_so_by_itself(
+def test_background_plan_error_appears_automatically(
     chromium: Browser, here: Night, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     slowly = Slowly(monkeypatch)
@@ -261,7 +263,7 @@ def test_a_plan_of_very_many_that_cannot_be_made_says_so_by_itself(
 
 
 @pytest.mark.promise("console-posts")
-def test_no_button_is_pressed_again_by_itself_and_what_went_wrong_stays(chromium: Browser, here: Night) -> None:
+def test_refresh_neither_resubmits_a_form_nor_hides_its_error(chromium: Browser, here: Night) -> None:
     pausing, posted = here.app.operations.pausing, list[str]()
     for tenant in ("acme", "zoe"):
         pausing.pause(Gate(GateKind.TENANT, tenant), reason="moving", actor="ann")

@@ -74,8 +74,8 @@ def ran(tx: Tx, now: int, seqs: Sequence[int]) -> None:
 def test_no_page_reads_more_because_more_was_delivered(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("redrive.insight.bounded_queries._PATIENCE_S", 0)  # scan only one chunk
-    monkeypatch.setattr("redrive.console.pages.deliveries._PATIENCE_S", 60)  # always count filter suggestions
+    monkeypatch.setattr("redrive.insight.bounded_queries._TIME_LIMIT_S", 0)  # scan only one chunk
+    monkeypatch.setattr("redrive.console.pages.deliveries._TIME_LIMIT_S", 60)  # always count filter suggestions
     growth_fill.prepare(database)
     with psycopg.connect(database, autocommit=True) as db:
         name = db.info.dbname

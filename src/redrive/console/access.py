@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 MOST_POSTED: Final = 65_536
 TOKEN: Final = "token"  # noqa: S105 - a name
 """Name of the sign-in form's token field."""
-_FIELDS: Final = 100
-_WRONG_A_MINUTE: Final = 10
+_MAX_FIELDS: Final = 100
+_MAX_FAILURES_PER_MINUTE: Final = 10
 _HEADERS: Final = {
     "content-security-policy": "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
     "img-src 'self' data:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'",
@@ -60,9 +60,9 @@ class Access:
         self._app = app
         self._resolve = resolve_actor
         self.origin = origin
-        self._wrong: Counter[str] = Counter()
+        self._failures: Counter[str] = Counter()
         self._minute = 0
-        self._strangers = Refusals(app, 1, together=True)
+        self._denials = Refusals(app, 1, together=True)
 
     @property
     def guests(self) -> bool:
@@ -105,7 +105,7 @@ class Access:
     async def put_on_record(self, actor: Actor | None, doing: str, why: str) -> None:
         """Audit a denial that anyone can trigger, at most once a minute. ``actor`` is None if unauthenticated."""
         with contextlib.suppress(LedgerError):
-            await run_in_threadpool(self._strangers.tell, actor or Actor("nobody", Role.VIEWER, "console"), doing, why)
+            await run_in_threadpool(self._denials.tell, actor or Actor("nobody", Role.VIEWER, "console"), doing, why)
 
     def sign_in(self, request: Request, secret: str) -> str:
         """Exchange a token or sign-in link for a session secret.
@@ -122,12 +122,12 @@ class Access:
             minute, address = int(time.monotonic() // 60), request.client.host if request.client else ""
             if minute != self._minute:
                 self._minute = minute
-                self._wrong.clear()
-            if self._wrong[address] >= _WRONG_A_MINUTE:
+                self._failures.clear()
+            if self._failures[address] >= _MAX_FAILURES_PER_MINUTE:
                 raise TooMuchWaiting(
                     "too many failed sign-in attempts from this address: wait a minute", retry_after_s=60.0
                 ) from None
-            self._wrong[address] += 1
+            self._failures[address] += 1
             raise
 
     def remember(self, request: Request, response: Response, name: str, value: str, lasts_s: int) -> None:
@@ -157,6 +157,8 @@ async def read_form(request: Request) -> Mapping[str, str]:
         if len(body) > MOST_POSTED:
             raise PayloadTooLarge(f"the form exceeds the limit of {MOST_POSTED:,} bytes", param="form")
     try:
-        return dict(parse_qsl(body.decode("ascii"), keep_blank_values=True, errors="strict", max_num_fields=_FIELDS))
+        return dict(
+            parse_qsl(body.decode("ascii"), keep_blank_values=True, errors="strict", max_num_fields=_MAX_FIELDS)
+        )
     except ValueError:
-        raise InvalidInput(f"the form is malformed or has more than {_FIELDS} fields", param="form") from None
+        raise InvalidInput(f"the form is malformed or has more than {_MAX_FIELDS} fields", param="form") from None

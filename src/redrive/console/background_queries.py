@@ -18,9 +18,9 @@ GOOD_S: Final = 600.0
 """Seconds for which a background result is reused."""
 _PER_SECOND: Final = 8_000
 """Approximate number of deliveries inspected per second."""
-_AT_ONCE: Final = 2
+_MAX_PREVIEWS: Final = 2
 """Maximum number of concurrent previews. Each uses a ledger connection and competes with requests for CPU."""
-_KEPT: Final = 200
+_MAX_CACHED: Final = 200
 _SWITCH_S: Final = 0.0005
 """GIL switch interval while a task runs.
 
@@ -83,12 +83,12 @@ class Late:
     """A console's background tasks, deduplicated by name."""
 
     def __init__(self) -> None:
-        self._looks = DaemonExecutor(_AT_ONCE, "redrive-console-looks")
-        self._decisions = DaemonExecutor(1, "redrive-console-decisions")
+        self._previews = DaemonExecutor(_MAX_PREVIEWS, "redrive-console-looks")
+        self._writes = DaemonExecutor(1, "redrive-console-decisions")
         self._lock = threading.Lock()
         self._known: dict[Hashable, Task] = {}
         self._busy = 0
-        self._usual_s = 0.0
+        self._saved_interval_s = 0.0
 
     def find(self, name: Hashable) -> Task | None:
         """Return the newest task with this name, running or finished."""
@@ -121,11 +121,13 @@ class Late:
                 return found
             made = Task(about)
             if beside:  # submit before registering, so that a task that fails to start never appears to be running
-                (self._decisions if decided else self._looks).submit(self._run, made, do)
+                (self._writes if decided else self._previews).submit(self._run, made, do)
             for name in names:
                 self._known.pop(name, None)  # move the name to the end of the eviction order
                 self._known[name] = made
-            for name in [name for name, task in self._known.items() if task.done][: max(0, len(self._known) - _KEPT)]:
+            for name in [name for name, task in self._known.items() if task.done][
+                : max(0, len(self._known) - _MAX_CACHED)
+            ]:
                 del self._known[name]
         if not beside:
             made.run(do)
@@ -134,8 +136,8 @@ class Late:
     def _run(self, task: Task, do: Callable[[], Any]) -> None:
         with self._lock:
             if not self._busy:
-                self._usual_s = sys.getswitchinterval()
-                sys.setswitchinterval(min(self._usual_s, _SWITCH_S))
+                self._saved_interval_s = sys.getswitchinterval()
+                sys.setswitchinterval(min(self._saved_interval_s, _SWITCH_S))
             self._busy += 1
         try:
             task.run(do)
@@ -143,4 +145,4 @@ class Late:
             with self._lock:
                 self._busy -= 1
                 if not self._busy:
-                    sys.setswitchinterval(self._usual_s)
+                    sys.setswitchinterval(self._saved_interval_s)

@@ -12,11 +12,11 @@ from redrive.insight.destination_health import Slice
 
 _PRECISE_US: Final = 600_000_000
 """Ranges shorter than this show seconds on the axis."""
-_PACE_US: Final = 10_000_000
-_PACED: Final = 36
-_LEAST: Final = 12
-"""Minimum number of 10-second bars in a replay chart. ``_PACED`` is the maximum."""
-_TEXT: Final = 60.0
+_BAR_US: Final = 10_000_000
+_MAX_BARS: Final = 36
+_MIN_BARS: Final = 12
+"""Minimum number of 10-second bars in a replay chart. ``_MAX_BARS`` is the maximum."""
+_LABEL_FLIP_PERCENT: Final = 60.0
 """Position, in percent of the width, beyond which a marker's label moves to its left."""
 
 
@@ -41,7 +41,7 @@ class Bars(NamedTuple):
     @property
     def left(self) -> bool:
         """Whether the marker's label is on its left."""
-        return self.mark is not None and self.mark > _TEXT
+        return self.mark is not None and self.mark > _LABEL_FLIP_PERCENT
 
 
 class Lines(NamedTuple):
@@ -82,14 +82,14 @@ def _short(at: int, now: int, *, precise: bool) -> str:
 
 def pace(went_out: Sequence[tuple[int, bool]], since: int, now: int, rate: Rate) -> Bars:
     """Chart the deliveries replayed per 10 seconds against the planned rate."""
-    begin = max(since, now - _PACED * _PACE_US)
-    count = max(_LEAST, -(-(now - begin) // _PACE_US))
+    begin = max(since, now - _MAX_BARS * _BAR_US)
+    count = max(_MIN_BARS, -(-(now - begin) // _BAR_US))
     parts = [[0, 0] for _ in range(count)]
     for at, failed in went_out:
         if at >= begin:
-            parts[min((at - begin) // _PACE_US, count - 1)][failed] += 1
-    slices = [Slice(begin + index * _PACE_US, good, bad, 0, None, None) for index, (good, bad) in enumerate(parts)]
-    return bars(slices, begin + count * _PACE_US, planned=round(rate.per_second * _PACE_US / 1_000_000))
+            parts[min((at - begin) // _BAR_US, count - 1)][failed] += 1
+    slices = [Slice(begin + index * _BAR_US, good, bad, 0, None, None) for index, (good, bad) in enumerate(parts)]
+    return bars(slices, begin + count * _BAR_US, planned=round(rate.per_second * _BAR_US / 1_000_000))
 
 
 def lines(slices: Sequence[Slice]) -> Lines | None:

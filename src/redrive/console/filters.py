@@ -34,7 +34,7 @@ _FIELDS: Final = {
     "redrive": "redrive",
 }
 """Query parameter names mapped to filter fields."""
-_SAID: Final = {*_FIELDS.values(), "state", "doubts_settled", "generations"}
+_EXPRESSIBLE: Final = {*_FIELDS.values(), "state", "doubts_settled", "generations"}
 """Selection fields that a URL can express, that are constant, or that each plan sets again."""
 Filters = TypeVar("Filters", DeadFilter, DeliveryFilter)
 
@@ -116,7 +116,7 @@ def as_query(visit: Visit, redrive: RedriveView) -> dict[str, str] | None:
     if chosen.get("deliveries") == 1 and sample:
         return {"delivery": sample[0]}
     itself = {"event_types": list(visit.event_types or ())}  # implicit in every request by a restricted user
-    if any(value != itself.get(field) for field, value in chosen.items() if field not in _SAID):
+    if any(value != itself.get(field) for field, value in chosen.items() if field not in _EXPRESSIBLE):
         return None
     found = {name: chosen[field] for name, field in _FIELDS.items() if field in chosen}
     found |= {name: iso(found[name]) for name in ("since", "until") if name in found}

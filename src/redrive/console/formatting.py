@@ -57,7 +57,7 @@ REDRIVES: Final[Mapping[State, Sign]] = {
     State.EXPIRED: Sign("off", "off", "expired"),
 }
 AWAITS: Final = Sign("todo", "warn", "awaiting approval")
-_SAID: Final[Mapping[str, str]] = {
+_FAILURE_TEXT: Final[Mapping[str, str]] = {
     Category.DNS: "failed DNS resolution",
     Category.CONNECT: "was unreachable",
     Category.TLS: "failed the TLS handshake",
@@ -164,7 +164,7 @@ def said(category: str | None, status: int | None = None) -> str:
     """Describe a failure as a predicate: ``returned 503``, ``did not respond in time``."""
     if status is not None:
         return f"returned {status}"
-    return _SAID.get(category or "", f"failed with {category}")
+    return _FAILURE_TEXT.get(category or "", f"failed with {category}")
 
 
 def quoted(text: object) -> str:

@@ -32,7 +32,7 @@ class Scraping:
         """Return the metrics or a plain-text error."""
         try:
             actor = await self._actor(request)
-            return await run_in_threadpool(self._told, actor)
+            return await run_in_threadpool(self._scrape, actor)
         except RedriveError as exc:
             asked = {"www-authenticate": "Bearer"} if isinstance(exc, Unauthenticated) else None
             return PlainTextResponse(f"{exc}\n", exc.http_status, asked)
@@ -49,7 +49,7 @@ class Scraping:
             )
         return actor
 
-    def _told(self, actor: Actor) -> Response:
+    def _scrape(self, actor: Actor) -> Response:
         try:
             permit(actor, Role.VIEWER, "read metrics", None)
         except Forbidden as exc:

@@ -22,11 +22,11 @@ from redrive.ledger.stats.load import What
 from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
-_PART: Final = 5_000
+_CHUNK_ROWS: Final = 5_000
 """Rows scanned per statement."""
-_PATIENCE_S: Final = 0.1
-_COUNTED: Final = 10_000
-_JUDGED: Final = 200
+_TIME_LIMIT_S: Final = 0.1
+_MAX_COUNT: Final = 10_000
+_EFFECT_BATCH: Final = 200
 """Batch size for checking whether deliveries may have taken effect. Batches are checked until the page is full."""
 _LIVE: Final = {
     "due": (What.DUE, What.SOLO),
@@ -40,13 +40,15 @@ _ANYWHERE: Final[Mapping[str, Any]] = {"tenant": None, "destination": None, "han
 T = TypeVar("T")
 
 
-class _Part(Protocol[T]):
+class _ChunkQuery(Protocol[T]):
     """A query that scans one chunk of rows from the cursor ``at`` and returns at most ``rest`` items."""
 
     def __call__(self, tx: Tx, *, at: str | None, rest: int) -> Page[T]: ...
 
 
-def _doubted(tx: Tx, filters: DeliveryFilter, after: str | None, limit: int) -> Page[DeliveryView] | None:
+def _waiting_with_unknown_outcome(
+    tx: Tx, filters: DeliveryFilter, after: str | None, limit: int
+) -> Page[DeliveryView] | None:
     """List waiting deliveries that may have taken effect, newest first.
 
     Reads the retry queues, so the cost does not depend on the backlog of new deliveries. Returns None if that search is
@@ -58,8 +60,8 @@ def _doubted(tx: Tx, filters: DeliveryFilter, after: str | None, limit: int) -> 
     tried, more = doubts.tried(tx, chosen, None if filters.held is None else Hold.DESTINATION_DISABLED)
     before, found = None if after is None else timeline.find(tx, after), list[int]()
     tried = sorted((seq for seq in tried if before is None or seq < before), reverse=True)
-    for first in range(0, len(tried), _JUDGED):
-        found += doubts.in_doubt(tx, tried[first : first + _JUDGED])
+    for first in range(0, len(tried), _EFFECT_BATCH):
+        found += doubts.in_doubt(tx, tried[first : first + _EFFECT_BATCH])
         if len(found) > limit:
             break
     if more and not found:
@@ -79,22 +81,26 @@ class Glance:
     def deliveries(self, filters: DeliveryFilter, *, after: str | None, limit: int) -> Page[DeliveryView]:
         """List matching deliveries, newest first. Continue from ``Page.next``, even if the page is short."""
         if not filters.held and replace(filters, **_ANYWHERE) == _IN_DOUBT:
-            found = self._ledger.read_sync(lambda tx: _doubted(tx, filters, after, limit))
+            found = self._ledger.read_sync(lambda tx: _waiting_with_unknown_outcome(tx, filters, after, limit))
             if found is not None:
                 return found
         if not self._in_parts:
             return self._ledger.read_sync(lambda tx: search.search_deliveries(tx, filters, after, limit))
-        return self._parts(lambda tx, at, rest: search.glance_deliveries(tx, filters, at, rest, _PART), after, limit)
+        return self._scan_in_chunks(
+            lambda tx, at, rest: search.glance_deliveries(tx, filters, at, rest, _CHUNK_ROWS), after, limit
+        )
 
     def dead(self, filters: DeadFilter, *, after: str | None, limit: int) -> Page[DeadLetterView]:
         """List matching open dead letters, newest first. Continue from ``Page.next``, even if the page is short."""
         if not self._in_parts:
             return self._ledger.read_sync(lambda tx: search.search_dead(tx, filters, after, limit))
-        return self._parts(lambda tx, at, rest: search.glance_dead(tx, filters, at, rest, _PART), after, limit)
+        return self._scan_in_chunks(
+            lambda tx, at, rest: search.glance_dead(tx, filters, at, rest, _CHUNK_ROWS), after, limit
+        )
 
     def count(self, filters: DeadFilter) -> Count:
         """Count matching dead letters, up to 10,000."""
-        return self._ledger.read_sync(lambda tx: search.glance_count(tx, filters, _COUNTED))
+        return self._ledger.read_sync(lambda tx: search.glance_count(tx, filters, _MAX_COUNT))
 
     def repeats(self, destination: str, since: int) -> int:
         """Count the duplicates that a destination's receiver has reported, as evidence that it deduplicates.
@@ -128,8 +134,8 @@ class Glance:
         estimate = self._ledger.estimate()
         return self._ledger.read_sync(query)
 
-    def _parts(self, part: _Part[T], after: str | None, limit: int) -> Page[T]:
-        ends, items = time.monotonic() + _PATIENCE_S, list[T]()
+    def _scan_in_chunks(self, part: _ChunkQuery[T], after: str | None, limit: int) -> Page[T]:
+        ends, items = time.monotonic() + _TIME_LIMIT_S, list[T]()
         while True:
             page = self._ledger.read_sync(partial(part, at=after, rest=limit - len(items)))
             items += page.items

@@ -9,7 +9,7 @@ from redrive.domain.fairness import Bound
 from redrive.ledger.records import span
 from redrive.ledger.stats.load import Load
 
-_SPARE: Final = 1.25
+_HEADROOM: Final = 1.25
 """Headroom factor for suggested limits, so that the backlog also drains."""
 
 
@@ -49,9 +49,9 @@ def drains(load: Load) -> str:
     return f"the backlog drains in {'at least' if load.waiting.more else 'about'} {span(us)}"
 
 
-def _enough(per_second: float) -> str:
+def _suggested_rate(per_second: float) -> str:
     """Return a rate for ``redrive limit set`` that covers ``per_second`` plus headroom."""
-    wanted = per_second * _SPARE
+    wanted = per_second * _HEADROOM
     for unit, seconds in (("s", 1), ("min", 60), ("h", 3600)):
         if wanted * seconds >= 1:
             return f"{math.ceil(wanted * seconds)}/{unit}"
@@ -60,10 +60,10 @@ def _enough(per_second: float) -> str:
 
 def remedies(load: Load) -> tuple[str, str, str]:
     """Return three remedies for overload: limit queue depth, add capacity, allow longer waits."""
-    places = math.ceil(load.offered_per_second * (load.attempt_us or 0) / 1e6 * _SPARE)
+    places = math.ceil(load.offered_per_second * (load.attempt_us or 0) / 1e6 * _HEADROOM)
     more = f"redrive worker --slots {max(1, places - load.slots)}"
     if load.bound == Bound.RATE:
-        more = f"redrive limit set {load.permit_at} --rate {_enough(load.offered_per_second)}"
+        more = f"redrive limit set {load.permit_at} --rate {_suggested_rate(load.offered_per_second)}"
     elif load.bound == Bound.CONCURRENCY:
         more = f"redrive limit set {load.permit_at} --concurrency {max(places, (load.concurrency or 0) + 1)}"
     return (

@@ -16,7 +16,7 @@ from redrive.ledger.tx import Tx
 IN_A_ROW: Final = 5
 """Consecutive failures that mark a destination as failing. Two are enough if the sample has no success."""
 
-_DRAWN_US: Final = tuple(MINUTE * minutes for minutes in (6, 36, 180, 1_440))
+_CHART_RANGES_US: Final = tuple(MINUTE * minutes for minutes in (6, 36, 180, 1_440))
 """Preferred chart ranges. With 36 buckets, each bucket is 10 s, 1 min, 5 min or 40 min."""
 
 
@@ -86,7 +86,7 @@ def answers(attempts: Sequence[Ended]) -> Answers:
         category=category,
         status=status,
         workers=len({one.worker for one in failed}),
-        most_us=_most(sorted(one.duration_us for one in attempts)),
+        most_us=_p95(sorted(one.duration_us for one in attempts)),
     )
 
 
@@ -95,7 +95,7 @@ def drawn(attempts: Sequence[Ended], now: int, failing_since_at: int | None, mos
     first = attempts[0].at if attempts else now - most_us
     if failing_since_at is not None:
         first = max(first, failing_since_at - (now - failing_since_at) // 2)
-    return min(next((one for one in _DRAWN_US if one >= now - first), most_us), most_us)
+    return min(next((one for one in _CHART_RANGES_US if one >= now - first), most_us), most_us)
 
 
 def slices(attempts: Sequence[Ended], since: int, until: int, count: int) -> tuple[Slice, ...]:
@@ -118,10 +118,10 @@ def _slice(at: int, part: Sequence[Ended]) -> Slice:
         failed=len(part) - good - unsure,
         in_doubt=unsure,
         median_us=took[len(took) // 2] if took else None,
-        most_us=_most(took),
+        most_us=_p95(took),
     )
 
 
-def _most(took: Sequence[int]) -> int | None:
+def _p95(took: Sequence[int]) -> int | None:
     """Return the 95th percentile of sorted durations."""
     return took[min(len(took) - 1, len(took) * 95 // 100)] if took else None

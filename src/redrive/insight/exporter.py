@@ -11,9 +11,9 @@ from redrive.errors import RedriveError
 from redrive.insight.metrics import CONTENT_TYPE
 
 PATH: Final = "/metrics"
-_PATIENCE_S: Final = 10.0
+_TIMEOUT_S: Final = 10.0
 """Seconds allowed for a client to send its request, and for a scrape to wait for the previous one."""
-_PLACES: Final = 8
+_MAX_SCRAPES: Final = 8
 """Maximum number of running and queued scrapes."""
 
 
@@ -25,24 +25,24 @@ class Scrapes:
 
     def __init__(self, render: Callable[[], str]) -> None:
         self._render = render
-        self._turn = threading.Lock()
-        self._places = threading.BoundedSemaphore(_PLACES)
+        self._lock = threading.Lock()
+        self._slots = threading.BoundedSemaphore(_MAX_SCRAPES)
 
     def answer(self) -> tuple[int, str]:
         """Run one scrape and return its HTTP status and body."""
-        if not self._places.acquire(blocking=False):
+        if not self._slots.acquire(blocking=False):
             return 503, "too many metrics requests are queued; scrape less often\n"
         try:
-            if not self._turn.acquire(timeout=_PATIENCE_S):
+            if not self._lock.acquire(timeout=_TIMEOUT_S):
                 return 503, "timed out waiting for an earlier metrics request; the ledger is responding slowly\n"
             try:
                 return 200, self._render()
             except RedriveError as exc:
                 return 503, f"{exc}\n"
             finally:
-                self._turn.release()
+                self._lock.release()
         finally:
-            self._places.release()
+            self._slots.release()
 
 
 class Exporter(ThreadingHTTPServer):
@@ -56,27 +56,27 @@ class Exporter(ThreadingHTTPServer):
 
             self.address_family = socket.AF_INET6
         self._scrapes = Scrapes(render)
-        super().__init__((host, port), _Answer)
+        super().__init__((host, port), _Handler)
 
     def render(self) -> tuple[int, str]:
         """Run one scrape and return its HTTP status and body."""
         return self._scrapes.answer()
 
 
-class _Answer(BaseHTTPRequestHandler):
+class _Handler(BaseHTTPRequestHandler):
     server: Exporter
-    timeout = _PATIENCE_S
+    timeout = _TIMEOUT_S
 
     def do_GET(self) -> None:
         if self.path.partition("?")[0] != PATH:
-            self._say(404, f"metrics are at {PATH}\n")
+            self._respond(404, f"metrics are at {PATH}\n")
             return
-        self._say(*self.server.render())
+        self._respond(*self.server.render())
 
     def do_HEAD(self) -> None:
         self.do_GET()
 
-    def _say(self, status: int, text: str) -> None:
+    def _respond(self, status: int, text: str) -> None:
         body = text.encode()
         self.send_response(status)
         self.send_header("Content-Type", CONTENT_TYPE)

@@ -32,19 +32,19 @@ from redrive.ledger.tables import redrives
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
 
-_LATELY: Final = 50
+_SAMPLE: Final = 50
 """Number of newest deliveries sampled to assess a destination's health."""
-_BEHIND: Final = 500
+_BACKLOG_SAMPLE: Final = 500
 """Larger sample size, used when the newest deliveries have not been attempted yet."""
 _HISTORY: Final = 3_000
 """Number of deliveries sampled for a history chart."""
-_JUDGED: Final = 100
+_MAX_ASSESSED: Final = 100
 """Maximum number of destinations assessed. Those with the most dead and waiting deliveries come first."""
-_ASKED: Final = 2
+_RECHECKED: Final = 2
 """Number of worst destinations that are reassessed with the larger history sample."""
-_DOUBTED: Final = 5_000
+_MAX_INSPECTED: Final = 5_000
 """Above this many dead letters, unknown outcomes are not counted, because each dead letter must be inspected."""
-_COUNTED: Final = 10_000
+_MAX_COUNT: Final = 10_000
 """Cap on the count of dead letters older than the time window."""
 _ALL_TIME: Final = 0
 
@@ -61,7 +61,7 @@ class Overview:
 
         def query(tx: Tx) -> Situation:
             now = ledger_now(tx, estimate)
-            return _Look(tx, now, tenant, now - window_us).situation()
+            return _Snapshot(tx, now, tenant, now - window_us).situation()
 
         return self._ledger.read_sync(query)
 
@@ -70,7 +70,7 @@ class Overview:
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> tuple[Standing, ...]:
-            look = _Look(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, only)
+            look = _Snapshot(tx, ledger_now(tx, estimate), tenant, _ALL_TIME, only)
             wanted = look.known if only is None else [only]
             return tuple(look.standings(wanted))
 
@@ -119,14 +119,14 @@ class Overview:
         return self._ledger.read_sync(query)
 
 
-class _Look:
+class _Snapshot:
     def __init__(self, tx: Tx, now: int, tenant: str | None, since: int, only: str | None = None) -> None:
         self.tx, self.now, self.tenant, self.since = tx, now, tenant, since
         self.rows = {row.destination_id: row for row in registry.listed(tx, tenant)}
         self.gates = {view.name: view for view in gates.every(tx, now) if view.kind == GateKind.DESTINATION.label}
         self.pauses = pauses.in_force(tx, now)
         whose = self.rows[only].tenant if only in self.rows else tenant
-        self.live, self.more = self._everybodys() if whose is None else self._own(whose)
+        self.live, self.more = self._count_all() if whose is None else self._count_tenant(whose)
         steady(tx)
         self.dead: dict[str, dict[str, int]] = {}
         self.newest: dict[str, int] = {}
@@ -136,13 +136,13 @@ class _Look:
             by_category[one.category] = by_category.get(one.category, 0) + one.count
             self.newest[one.destination] = max(self.newest.get(one.destination, 0), one.newest_at)
 
-    def _everybodys(self) -> tuple[dict[str, tuple[int, int]], bool]:
+    def _count_all(self) -> tuple[dict[str, tuple[int, int]], bool]:
         """Count waiting and running deliveries per destination, and report whether the counts were truncated."""
         steady(self.tx)
         found = {one: (waits, runs) for one, waits, runs in self.tx.rows(sql("overview_live"), (load.LOOKED + 1,))}
         return found, sum(map(sum, found.values())) > load.LOOKED
 
-    def _own(self, tenant: str) -> tuple[dict[str, tuple[int, int]], bool]:
+    def _count_tenant(self, tenant: str) -> tuple[dict[str, tuple[int, int]], bool]:
         """Count one tenant's waiting and running deliveries per destination, and report whether truncated."""
         found: dict[str, tuple[int, int]] = {}
         more = False
@@ -181,16 +181,18 @@ class _Look:
             unserved=unserved,
             standings=tuple(shown),
             others=len(self.known - {one.destination for one in shown} - {""}),
-            pauses=tuple(pause for pause in self.pauses if self._concerned(pause)),
+            pauses=tuple(pause for pause in self.pauses if self._is_relevant(pause)),
             stuck=stuck(self.tx, self.now, self.tenant) if long else None,
             accepted_at=self._accepted_at(),
             delivered_at=max(lately, default=None),
-            unreleased=not working and self._releases(),
-            dead_before=NONE if self.dead else search.glance_count(self.tx, replace(self.chosen, since=None), _COUNTED),
+            unreleased=not working and self._replay_running(),
+            dead_before=NONE
+            if self.dead
+            else search.glance_count(self.tx, replace(self.chosen, since=None), _MAX_COUNT),
         )
         return replace(found, cause=_cause(found, accepted=accepted))
 
-    def _releases(self) -> bool:
+    def _replay_running(self) -> bool:
         """Return whether a replay is running. With a tenant, only replays limited to that tenant count."""
         going = [one for one, state in self.tx.rows(sql("redrive_live")) if state == State.RELEASING]
         whose = (set(redrives.found(self.tx, one).shown.get("tenants", ())) for one in going)
@@ -203,7 +205,7 @@ class _Look:
             newest = self.tx.rows(sql("overview_accepted_tenant"), (self.tenant,))
         return newest[0][0] if newest else None
 
-    def _concerned(self, pause: PauseView) -> bool:
+    def _is_relevant(self, pause: PauseView) -> bool:
         """Return whether a non-global pause affects the work being viewed."""
         if pause.kind == GateKind.ALL.label:
             return False
@@ -241,8 +243,8 @@ class _Look:
         order = sorted(
             wanted, key=lambda one: (-sum(self.dead.get(one, {}).values()), -self.live.get(one, (0,))[0], one)
         )
-        found = [self._standing(one, judged=index < _JUDGED) for index, one in enumerate(order)]
-        if sum(sum(one.values()) for one in self.dead.values()) <= _DOUBTED:
+        found = [self._standing(one, judged=index < _MAX_ASSESSED) for index, one in enumerate(order)]
+        if sum(sum(one.values()) for one in self.dead.values()) <= _MAX_INSPECTED:
             doubted = _by_destination(search.count_dead(self.tx, replace(self.chosen, ambiguous=True)))
             applied = _by_destination(search.count_dead(self.tx, self.chosen, applied=True))
             found = [replace(one, in_doubt=doubted[one.destination], applied=applied[one.destination]) for one in found]
@@ -251,7 +253,7 @@ class _Look:
         while True:
             # Rank failing destinations by affected deliveries, whether or not the circuit breaker has opened yet.
             found.sort(key=lambda one: (-min(one.does, Does.BREAKER), -one.total - one.waits, one.name))
-            worst = {one.destination for one in found[:_ASKED]} - rechecked
+            worst = {one.destination for one in found[:_RECHECKED]} - rechecked
             if not worst:
                 return found
             found = [self._recheck(one) if one.destination in worst else one for one in found]
@@ -264,17 +266,17 @@ class _Look:
         again = self._standing(one.destination, judged=True, deliveries=_HISTORY)
         return replace(again, in_doubt=one.in_doubt, applied=one.applied)
 
-    def _standing(self, destination: str, *, judged: bool, deliveries: int = _LATELY) -> Standing:
+    def _standing(self, destination: str, *, judged: bool, deliveries: int = _SAMPLE) -> Standing:
         row, gate = self.rows.get(destination), self.gates.get(destination)
         # Tenants can share an unregistered destination, so its attempts are hidden from a single tenant.
         asked = judged and (self.tenant is None or row is not None)
         waits, running = self.live.get(destination, (0, 0))
         seen = answered.answers(answered.ended(self.tx, destination, deliveries, 0)) if asked else None
-        if seen is not None and waits and deliveries < _BEHIND and seen.looked < answered.IN_A_ROW:
+        if seen is not None and waits and deliveries < _BACKLOG_SAMPLE and seen.looked < answered.IN_A_ROW:
             # The newest deliveries have not been attempted yet, so sample older ones too.
-            seen = answered.answers(answered.ended(self.tx, destination, _BEHIND, 0))
-        tested_at = None if row is None or seen is None else self._mended(destination, seen)
-        does, since, until, why = self._does(destination, row, gate, seen, works=tested_at is not None)
+            seen = answered.answers(answered.ended(self.tx, destination, _BACKLOG_SAMPLE, 0))
+        tested_at = None if row is None or seen is None else self._recovered_at(destination, seen)
+        does, since, until, why = self._health(destination, row, gate, seen, works=tested_at is not None)
         return Standing(
             destination=destination,
             name=row.name if row is not None else destination,
@@ -293,7 +295,7 @@ class _Look:
             tested_at=tested_at,
         )
 
-    def _mended(self, destination: str, seen: Answers) -> int | None:
+    def _recovered_at(self, destination: str, seen: Answers) -> int | None:
         """Return the time of the last test, if it succeeded after the last failure and configuration change."""
         if seen.failing_since_at is None or seen.last_failure_at is None:
             return None
@@ -303,7 +305,7 @@ class _Look:
         changed = self.tx.rows(sql("audit_newest"), (destination, "destination.change", tested.at))
         return None if changed else tested.at
 
-    def _does(
+    def _health(
         self, destination: str, row: DestinationRow | None, gate: GateView | None, seen: Answers | None, *, works: bool
     ) -> tuple[Does, int | None, int | None, str | None]:
         """Return a destination's health state, its start and end times, and its reason.

@@ -27,8 +27,8 @@ from redrive.ledger.tables.history import BY_OPERATOR
 from redrive.ledger.times import utc
 from redrive.ledger.tx import Tx
 
-_AHEAD: Final = 1_000
-_TURNS: Final = 200
+_MAX_AHEAD: Final = 1_000
+_MAX_TENANTS: Final = 200
 _SOON: Final = 1
 """Offset in microseconds that ranks a cause that can end at any moment after those with a known end time."""
 _EFFECTS: Final = {
@@ -95,10 +95,10 @@ def of_gate(tx: Tx, now: int, view: GateView, names: Names) -> list[Reason]:
 
 def _gate(tx: Tx, now: int, view: GateView, names: Names) -> list[_Ranked]:
     over = str(view.gate)
-    return [replace(one, reason=replace(one.reason, over=over)) for one in _closing(tx, now, view, names)]
+    return [replace(one, reason=replace(one.reason, over=over)) for one in _blockers(tx, now, view, names)]
 
 
-def _closing(tx: Tx, now: int, view: GateView, names: Names) -> list[_Ranked]:
+def _blockers(tx: Tx, now: int, view: GateView, names: Names) -> list[_Ranked]:
     gate, whose, found = view.gate, names.gate(view.gate), []
     if view.paused:
         found.append(_paused(tx, now, view, whose))
@@ -176,7 +176,7 @@ def _waiting(tx: Tx, now: int, seq: int, view: DeliveryView, names: Names) -> li
     if view.available_at > now:
         found.append(_Ranked(view.available_at, 8, _next_attempt(tx, now, seq, view)))
     elif not found:
-        found.append(_Ranked(now, 9, _in_line(tx, now, seq, view, names)))
+        found.append(_Ranked(now, 9, _queued(tx, now, seq, view, names)))
     found.sort(key=lambda ranked: (-ranked.until, ranked.rank))
     reasons = [ranked.reason for ranked in found]
     if now < view.deadline_at <= found[0].until and not any(ranked.age_stops for ranked in found):
@@ -246,25 +246,25 @@ def _next_attempt(tx: Tx, now: int, seq: int, view: DeliveryView) -> Reason:
     return Reason("retry", text, last.ended_at, view.available_at)
 
 
-def _in_line(tx: Tx, now: int, seq: int, view: DeliveryView, names: Names) -> Reason:
+def _queued(tx: Tx, now: int, seq: int, view: DeliveryView, names: Names) -> Reason:
     route, flow, share, stage = tx.rows(sql("why_state"), (seq,))[0]
     since = f"due since {at(view.available_at, now)}"
     if stage == Stage.SOLO:
         text = f"{since}; a worker was lost while running it, so it is queued to run in an isolated process"
         return Reason("solo", text, view.available_at)
     lane = Lane[view.lane.upper()]
-    place = (route, int(lane), share, flow, view.priority, view.available_at, seq, now, _AHEAD + 1)
+    place = (route, int(lane), share, flow, view.priority, view.available_at, seq, now, _MAX_AHEAD + 1)
     ahead = tx.rows(sql("why_ahead"), place)[0][0]
-    turns = [row for row in tx.rows(sql("figures_shares"), (route, int(lane), _TURNS)) if row[2] <= now]
+    turns = [row for row in tx.rows(sql("figures_shares"), (route, int(lane), _MAX_TENANTS)) if row[2] <= now]
     to = f" for {names.destination(view.destination)}" if view.destination else ""
     if ahead:
-        many = f"{min(ahead, _AHEAD):,}{'+' if ahead > _AHEAD else ''} other{'' if ahead == 1 else 's'}"
+        many = f"{min(ahead, _MAX_AHEAD):,}{'+' if ahead > _MAX_AHEAD else ''} other{'' if ahead == 1 else 's'}"
         text = f"{since} and queued behind {many} of tenant {view.tenant}{to}"
     else:
         text = f"{since} and first in the queue of tenant {view.tenant}{to}"
     others = len(turns) - 1
     if others > 0:
-        many = f"{others:,}{'+' if len(turns) >= _TURNS else ''} other tenant{'' if others == 1 else 's'}"
+        many = f"{others:,}{'+' if len(turns) >= _MAX_TENANTS else ''} other tenant{'' if others == 1 else 's'}"
         text += f", sharing workers with {many}"
     running, *_ = tx.rows(sql("leases"), (now,))[0]
     slots = sum(row[1] for row in tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS)))

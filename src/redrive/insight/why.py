@@ -33,17 +33,17 @@ from redrive.ledger.tx import Tx
 
 MAX_WINDOW_US: Final = 6 * 3_600_000_000
 """Retention period of statistics."""
-_TOLD: Final = (What.DUE, What.SOLO, What.DISABLED, What.HELD, What.LOST, What.LATER, What.RUNNING)
+_EXPLAIN_ORDER: Final = (What.DUE, What.SOLO, What.DISABLED, What.HELD, What.LOST, What.LATER, What.RUNNING)
 """Order of preference for choosing the delivery to explain."""
-_SHUT: Final = ("paused", "blocked", "breaker_open", "breaker_half_open")
+_ALWAYS_REPORTED: Final = ("paused", "blocked", "breaker_open", "breaker_half_open")
 """Limit scope reasons that are reported even if nothing is due."""
-_PASSES: Final = ("in_line", "rate", "concurrency", "solo")
+_PROGRESSING: Final = ("in_line", "rate", "concurrency", "solo")
 """Reasons that still allow progress. Drain time is estimated only for these."""
 _CLOSED: Final = ("blocked", "breaker_open", "breaker_half_open")
 """Reasons that :meth:`Insight.closed` reports."""
 _STATES: Final = ("in_line", "solo", "rate", "concurrency", "not_due", "held")
 """Reasons whose text can follow the word "is"."""
-_WORDS: Final = {
+_LABELS: Final = {
     What.DUE: "due",
     What.SOLO: "waiting for an isolated process",
     What.LATER: "scheduled",
@@ -267,16 +267,16 @@ def _group(tx: Tx, now: int, gate: Gate) -> Because:
     names = meter.names
     whose = "all tenants and destinations" if gate.kind is GateKind.ALL else names.gate(gate)
     found = _live(tx, now, gate)
-    seen = next((what for what in _TOLD if what in found), None)
+    seen = next((what for what in _EXPLAIN_ORDER if what in found), None)
     due = What.DUE in found or What.SOLO in found
     passed = meter.over(gate)[0]
     everybody = {str(over) for over in passed}
     standing = [meter.gates[over] for over in passed if over in meter.gates]
-    shut = [told for view in standing for told in of_gate(tx, now, view, names) if told.code in _SHUT]
+    shut = [told for view in standing for told in of_gate(tx, now, view, names) if told.code in _ALWAYS_REPORTED]
     one: str | None = None
     if seen is None:
         dead = _dead(tx, now, gate, names)
-        among = f" among its newest {LOOKED:,} deliveries" if _cut(tx, gate) else ""
+        among = f" among its newest {LOOKED:,} deliveries" if _truncated(tx, gate) else ""
         nothing = Reason("nothing", f"nothing is waiting for {whose}{among}")
         reasons = [nothing, *([] if dead is None else [dead]), *shut]
     else:
@@ -286,9 +286,9 @@ def _group(tx: Tx, now: int, gate: Gate) -> Because:
         # List reasons that block the whole target first. Attribute the others to the individual delivery.
         shared = [told for told in causes if told.over in everybody]
         own = [told for told in causes if told not in shared]
-        reasons = [*shared, *(_aside(told, one) for told in own)]
+        reasons = [*shared, *(_secondary(told, one) for told in own)]
         if not shared:
-            reasons[0] = replace(own[0], text=_said(own[0], seen, found, one, now))
+            reasons[0] = replace(own[0], text=_group_text(own[0], seen, found, one, now))
         reasons[0] = replace(reasons[0], text=f"{reasons[0].text}; {_counts(found)} for {whose}")
         if seen in (What.RUNNING, What.LOST):
             reasons += shut
@@ -311,9 +311,9 @@ def _group(tx: Tx, now: int, gate: Gate) -> Because:
         load=measured,
         goes_on=due
         and not overloads
-        and first.code in _PASSES
+        and first.code in _PROGRESSING
         and (first.over is None or first.over in everybody)
-        and not _kept_below(meter, gate, passed),
+        and not _partly_blocked(meter, gate, passed),
         remedies=capacity.remedies(measured) if measured is not None and measured.over else (),
     )
 
@@ -353,7 +353,7 @@ def _live(tx: Tx, now: int, gate: Gate) -> Live:
     return load.together(load.live(tx, now, destination=one) for one in sharing(tx, gate.name)[0])
 
 
-def _kept_below(meter: Meter, gate: Gate, passed: Sequence[Gate]) -> bool:
+def _partly_blocked(meter: Meter, gate: Gate, passed: Sequence[Gate]) -> bool:
     """Return whether a limit scope that covers only part of the target's work may be blocking that part."""
     below = (view for view in meter.gates.values() if view.gate not in passed and view.gate.kind is not gate.kind)
     return any(load.closed(view, meter.now) for view in below)
@@ -369,21 +369,21 @@ def _overloads(meter: Meter, gate: Gate, measured: Load) -> list[Load]:
     return found
 
 
-def _said(told: Reason, seen: What, found: Live, one: str, now: int) -> str:
+def _group_text(told: Reason, seen: What, found: Live, one: str, now: int) -> str:
     """Phrase one delivery's reason as the explanation for its group."""
     if seen is What.RUNNING:
         return f"nothing is waiting: the oldest running attempt started {at(found[seen].at, now)}"
-    return f"{'nothing is due: the first' if seen is What.LATER else 'the oldest'}, {one}, {_lower(told)}"
+    return f"{'nothing is due: the first' if seen is What.LATER else 'the oldest'}, {one}, {_predicate(told)}"
 
 
-def _aside(told: Reason, one: str) -> Reason:
+def _secondary(told: Reason, one: str) -> Reason:
     """Add the delivery ID to a secondary reason, unless the reason applies to a whole limit scope."""
     if told.code == "age":
         return replace(told, text=told.text.replace("the delivery", one, 1))
-    return told if told.over is not None else replace(told, text=f"{one} {_lower(told)}")
+    return told if told.over is not None else replace(told, text=f"{one} {_predicate(told)}")
 
 
-def _lower(told: Reason) -> str:
+def _predicate(told: Reason) -> str:
     """Turn a reason into a predicate: ``has its next attempt ...``, ``is scheduled for ...``."""
     if told.text.startswith("next attempt"):
         return f"has its {told.text}"
@@ -392,7 +392,7 @@ def _lower(told: Reason) -> str:
 
 def _counts(found: Live) -> str:
     """Format counts as ``12 due, 4 scheduled and 3 running``."""
-    parts = [f"{found[what].count} {word}" for what, word in _WORDS.items() if what in found]
+    parts = [f"{found[what].count} {word}" for what, word in _LABELS.items() if what in found]
     return parts[0] if len(parts) == 1 else f"{', '.join(parts[:-1])} and {parts[-1]}"
 
 
@@ -401,5 +401,5 @@ def _due(found: Live) -> Count:
     return Count(sum(part.count for part in parts), any(part.more for part in parts))
 
 
-def _cut(tx: Tx, gate: Gate) -> bool:
+def _truncated(tx: Tx, gate: Gate) -> bool:
     return gate.kind not in (GateKind.ALL, GateKind.TENANT) and tx.rows(sql("count_live"), (LOOKED + 1,))[0][0] > LOOKED

@@ -41,9 +41,9 @@ _DISPOSITIONS: Final = {
     "cancelled": (Disposition.CANCELLED,),
 }
 _PAGE: Final = 50
-_AT_ONCE: Final = 500
+_MAX_HOLDS: Final = 500
 """Maximum number of deliveries held per request. Each hold gets its own audit entry."""
-_PATIENCE_S: Final = 0.1
+_TIME_LIMIT_S: Final = 0.1
 """Time budget, in seconds, for counting the matches with each filter removed."""
 _COUNTED: Final = frozenset({"tenant", "destination", "handler"})
 """Filters for which unfinished deliveries can be counted cheaply."""
@@ -105,7 +105,7 @@ def search(visit: Visit) -> Response:
         lines, following = _dead(visit, after) if state == "dead" else _others(visit, state, after)
         counts = _counts(visit, query)
     else:
-        found = _typed(visit, q, state)
+        found = _text_search(visit, q, state)
         if isinstance(found, Response):
             return found
         lines, alike, elsewhere = found
@@ -138,34 +138,34 @@ def search(visit: Visit) -> Response:
     )
 
 
-def _typed(visit: Visit, q: str, state: str) -> Typed | Response:
+def _text_search(visit: Visit, q: str, state: str) -> Typed | Response:
     """Search by text. Return a redirect if the text identifies one object or an event type."""
     if (kind := _PREFIXES.get(q[:3].lower()) if q[3:4] == "_" else None) is not None:
         return visit.go(f"/{kind}/{q}")
     alike = _destinations(visit, q, visit.given("state"))
     if len(alike) == 1:
         return RedirectResponse(alike[0][1], 303)
-    named = _called(visit, q)
+    named = _by_key(visit, q)
     if not named and not alike and "." in q:  # looks like an event type
         # Default to the last day, because this search scans all deliveries.
         query = {**choosing.query(visit), "event": q, "since": visit.given("since") or "24h"}
         return visit.go("/deliveries", **query, state=visit.given("state"))
-    lines = [_delivery(visit, one) for one in named if _stands(visit, one, state)]
+    lines = [_delivery(visit, one) for one in named if _in_tab(visit, one, state)]
     return Typed(lines, alike, 0 if lines else len(named))
 
 
 def hold(visit: Visit) -> Response:
     """Hold the current tab's matching deliveries, newest first, without a search time limit.
 
-    At most ``_AT_ONCE`` are held. If more remain, the next page offers the button again.
+    At most ``_MAX_HOLDS`` are held. If more remain, the next page offers the button again.
     """
     choosing.check_posted(visit)
     check_reason(visit.form.get("reason", ""))
     state = "due" if visit.given("state") == "due" else "waiting"
     chosen, glance = replace(_filter(visit, state), held=False), Glance(visit.app.ledger, visit.actor)
     found, after = list[str](), None
-    while len(found) < _AT_ONCE:
-        page = glance.deliveries(chosen, after=after, limit=_AT_ONCE - len(found))
+    while len(found) < _MAX_HOLDS:
+        page = glance.deliveries(chosen, after=after, limit=_MAX_HOLDS - len(found))
         found += (one.id for one in page.items)
         after = page.next
         if after is None:
@@ -227,7 +227,7 @@ def _without(visit: Visit, state: str, query: Mapping[str, str]) -> Iterator[Dro
 
     Restricted users get no counts, because the query time depends on other tenants' volume.
     """
-    ends = time.monotonic() + (_PATIENCE_S if visit.actor.sees_all else 0)
+    ends = time.monotonic() + (_TIME_LIMIT_S if visit.actor.sees_all else 0)
     glance = Glance(visit.app.ledger, visit.actor)
 
     def counted(state: str, name: str | None) -> Count | None:
@@ -254,13 +254,13 @@ def _dead(visit: Visit, after: str | None) -> tuple[Sequence[Line], str | None]:
     return [_letter(visit, one) for one in page.items], visit.app.operations.cursor(page.next)
 
 
-def _called(visit: Visit, q: str) -> Sequence[DeliveryView]:
+def _by_key(visit: Visit, q: str) -> Sequence[DeliveryView]:
     """Find deliveries in any state by event ID or idempotency key."""
     found = visit.app.operations.named(q, None if visit.tenant is None else [visit.tenant])
     return [one for one in found if visit.actor.may_publish(one.event_type)]
 
 
-def _stands(visit: Visit, one: DeliveryView, state: str) -> bool:
+def _in_tab(visit: Visit, one: DeliveryView, state: str) -> bool:
     """Return whether a delivery belongs in the tab ``state``."""
     if state in ("due", "held") and (one.hold is not None) is not (state == "held"):
         return False

@@ -21,7 +21,7 @@ from redrive.ledger.queries.ambiguity import effect_of
 from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry
 from redrive.recovery.preview import Selection
 
-_QUIET_US: Final = 60_000_000
+_MIN_GAP_US: Final = 60_000_000
 """Minimum time spent as a dead letter that the timeline shows as a gap."""
 _WAITS: Final = {
     "paused": ("pause", "a pause is active"),
@@ -41,7 +41,7 @@ _WAITS: Final = {
 }
 _OF_OTHERS: Final = ("in_line", "solo", "rate", "concurrency", "overload")
 """Reasons that reveal other tenants' activity."""
-_BY_ALL: Final = ("blocked", "breaker_open", "breaker_half_open")
+_SHARED_BLOCKS: Final = ("blocked", "breaker_open", "breaker_half_open")
 """Reasons whose text describes responses and attempt counts, possibly of other tenants."""
 
 
@@ -106,7 +106,7 @@ def may(view: DeliveryView, policy: Policy, repeats: int) -> str:
     return "ask" if doubted or kept is LeftOut.IN_DOUBT else "yes"
 
 
-def _asked(visit: Visit) -> tuple[DeliveryView, str]:
+def _form_target(visit: Visit) -> tuple[DeliveryView, str]:
     """Return the form's delivery and reason. Raises :class:`NotFound` if the user cannot see the delivery."""
     view = visit.app.operations.show(visit.request.path_params["id"], actor=visit.actor)
     visit.about(view.tenant)
@@ -115,28 +115,28 @@ def _asked(visit: Visit) -> tuple[DeliveryView, str]:
 
 def hold(visit: Visit) -> Response:
     """Hold the delivery until an operator releases it."""
-    view, reason = _asked(visit)
+    view, reason = _form_target(visit)
     visit.app.operations.pausing.hold(view.id, reason=reason, actor=visit.actor)
     return visit.go(f"/deliveries/{view.id}")
 
 
 def release(visit: Visit) -> Response:
     """Remove the delivery's hold."""
-    view, reason = _asked(visit)
+    view, reason = _form_target(visit)
     visit.app.operations.pausing.release(view.id, reason=reason, actor=visit.actor)
     return visit.go(f"/deliveries/{view.id}")
 
 
 def cancel(visit: Visit) -> Response:
     """Cancel the delivery permanently. A running attempt finishes first and can still succeed."""
-    view, reason = _asked(visit)
+    view, reason = _form_target(visit)
     visit.app.operations.cancel(view.id, reason=reason, actor=visit.actor)
     return visit.go(f"/deliveries/{view.id}")
 
 
 def settle(visit: Visit) -> Response:
     """Resolve a dead letter: go on to plan a replay, or discard it as already applied or no longer needed."""
-    view, said_ = _asked(visit)
+    view, said_ = _form_target(visit)
     check_reason(said_)
     effect = visit.form.get("effect")
     if effect == "none":
@@ -159,7 +159,7 @@ def headline(visit: Visit, view: DeliveryView, attempts: Sequence[AttemptView], 
     if view.disposition == "waiting":
         latest = f"If it runs out of attempts or is not delivered by {clock(view.deadline_at, now)}"
         ends = f"{latest}, it becomes a dead letter."
-        reasons = _known(visit, because)
+        reasons = _visible_reasons(visit, because)
         code = reasons[0].code if reasons else "turn"
         if code == "retry" and last is not None:
             why = f"because {target} {said(last.category, last.status)}"
@@ -184,12 +184,14 @@ def headline(visit: Visit, view: DeliveryView, attempts: Sequence[AttemptView], 
     )
 
 
-def _known(visit: Visit, because: Because) -> list[Reason]:
+def _visible_reasons(visit: Visit, because: Because) -> list[Reason]:
     """Return the reasons for waiting, hiding those that would reveal other tenants' work to a restricted user."""
     reasons = [Reason(because.code, because.text), *because.also]
     if visit.actor.sees_all:
         return reasons
-    return [replace(one, text="") if one.code in _BY_ALL else one for one in reasons if one.code not in _OF_OTHERS]
+    return [
+        replace(one, text="") if one.code in _SHARED_BLOCKS else one for one in reasons if one.code not in _OF_OTHERS
+    ]
 
 
 def _dead(view: DeliveryView, target: str, last: AttemptView | None, because: Because, now: int) -> Headline:
@@ -215,7 +217,7 @@ def items(view: DeliveryView, entries: Sequence[TimelineEntry], now: int) -> Ite
     retries = {entry.facts.get("fence"): entry for entry in entries if entry.kind == "retry"}
     died_at: int | None = None
     for entry in entries:
-        if died_at is not None and entry.at - died_at > _QUIET_US:
+        if died_at is not None and entry.at - died_at > _MIN_GAP_US:
             yield Item("gap", lasting(entry.at - died_at), None, "", "", "in the dead-letter queue")
         died_at = entry.at if entry.kind == "dead_letter" else None
         if entry.kind == "accepted":

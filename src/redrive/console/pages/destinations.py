@@ -24,7 +24,7 @@ from redrive.webhooks.url import parse_url
 
 _WINDOW_US: Final = 3 * 3_600_000_000
 _SHOWN: Final = 500
-_DONE: Final = 12
+_HISTORY_ROWS: Final = 12
 
 
 class Trial(NamedTuple):
@@ -118,7 +118,7 @@ def show(visit: Visit) -> Response:
         gate=gate,
         set_by=_set_by(visit, gate),
         rules=visit.app.worker_settings.breaker,
-        done=[_told(visit, standing, one) for one in done[:_DONE]],
+        done=[_history_row(visit, standing, one) for one in done[:_HISTORY_ROWS]],
         tested=tested,
         why=reason(standing),
     )
@@ -155,7 +155,7 @@ def _succeeded(tested: TimelineEntry) -> bool:
     return str(tested.facts["change"]).startswith("succeeded")
 
 
-def _told(visit: Visit, standing: Standing, one: TimelineEntry) -> tuple[int, str, str, str]:
+def _history_row(visit: Visit, standing: Standing, one: TimelineEntry) -> tuple[int, str, str, str]:
     """Format a history entry as (time, icon, tone, text), omitting the destination's own name."""
     icon, tone = {"gate.paused": ("pause", ""), "gate.resumed": ("go", "")}.get(one.kind, ("", ""))
     if one.kind == "destination.tested":

@@ -42,9 +42,9 @@ _GROUPS: Final = {
     "Error response": ("credential_refused", "http_4xx", "gone", "http_429", "http_5xx", "http_3xx"),
     "No clear response": ("timeout_sent", "connection_lost", "bad_response", "http_gateway", "worker_lost"),
 }
-"""Failure categories grouped by the risk of replaying them. The rest go under ``_OWN``."""
-_OWN: Final = "Handler and other errors"
-_MATTER: Final[Mapping[str, str]] = {
+"""Failure categories grouped by the risk of replaying them. The rest go under ``_OTHER_GROUP``."""
+_OTHER_GROUP: Final = "Handler and other errors"
+_CHECK_HINTS: Final[Mapping[str, str]] = {
     Category.CREDENTIAL_REFUSED: "’s credentials and signing secret",
     Category.DNS: "’s hostname",
     Category.TLS: "’s certificate",
@@ -52,7 +52,7 @@ _MATTER: Final[Mapping[str, str]] = {
     Category.HTTP_3XX: "’s URL",
 }
 """Endings for "check the receiver", by failure category."""
-_STANDS: Final[Mapping[Does, str]] = {
+_BLOCKED_TEXT: Final[Mapping[Does, str]] = {
     Does.BLOCKED: "has been rate limiting us",
     Does.PAUSED: "has been paused",
     Does.DISABLED: "has been disabled",
@@ -87,7 +87,7 @@ def show(visit: Visit) -> Response:
         told.add(str(found.pause.number))
     if found.cause is Cause.KEPT_BACK and worst is not None:
         told |= visit.paused(worst.destination)
-    paused = _in_the_way(found)
+    paused = _blocking_pause(found)
     if found.cause is Cause.WAITS and paused is not None:
         told.add(str(paused.number))
     return visit.page(
@@ -118,7 +118,7 @@ def show(visit: Visit) -> Response:
     )
 
 
-def _in_the_way(found: Situation) -> PauseView | None:
+def _blocking_pause(found: Situation) -> PauseView | None:
     """Return the pause that blocks the stuck delivery, or the first pause if no delivery is stuck."""
     if found.stuck is None:
         return next(iter(found.pauses), None)
@@ -157,7 +157,7 @@ def columns(standings: Sequence[Standing]) -> list[tuple[str, list[str]]]:
     there = {category for one in standings for category in one.dead}
     grouped = {category for members in _GROUPS.values() for category in members}
     found = [(name, [one for one in members if one in there]) for name, members in _GROUPS.items()]
-    found.append((_OWN, sorted(there - grouped)))
+    found.append((_OTHER_GROUP, sorted(there - grouped)))
     return [(name, members) for name, members in found if members]
 
 
@@ -166,7 +166,7 @@ def matter(standing: Standing) -> str:
     seen = standing.answers
     if seen is None or seen.category is None:
         return ""
-    return "’s URL" if seen.status == HTTPStatus.NOT_FOUND else _MATTER.get(seen.category, "")
+    return "’s URL" if seen.status == HTTPStatus.NOT_FOUND else _CHECK_HINTS.get(seen.category, "")
 
 
 def reason(standing: Standing) -> str:
@@ -209,7 +209,7 @@ def headline(visit: Visit, found: Situation) -> Headline:
     if found.cause is Cause.FAILING and worst is not None:
         return _failing(visit, worst, now)
     if found.cause is Cause.KEPT_BACK and worst is not None:
-        return _kept_back(visit, worst, found)
+        return _blocked(visit, worst, found)
     if found.cause is Cause.WAITS:
         return _waits(visit, found, many)
     if found.cause is Cause.DYING:
@@ -267,7 +267,7 @@ def _why(visit: Visit, stuck: Stuck) -> str:
     return reason.text if reason.code in _CLOSED and reason.over in own else "the oldest delivery is still queued"
 
 
-def _others_go_on(visit: Visit, found: Situation) -> bool:
+def _others_unaffected(visit: Visit, found: Situation) -> bool:
     """Return whether the least healthy destination is the only one blocked."""
     if len(found.pauses) > 1 or any(one.does and one.waits for one in found.standings[1:]):
         return False
@@ -276,16 +276,16 @@ def _others_go_on(visit: Visit, found: Situation) -> bool:
     return (found.oldest_due_us or 0) < LONG_US
 
 
-def _kept_back(visit: Visit, worst: Standing, found: Situation) -> Headline:
+def _blocked(visit: Visit, worst: Standing, found: Situation) -> Headline:
     now = found.now_at
     since = "" if worst.since_at is None else f" since {minute(worst.since_at, now)}"
-    stands = f"{visit.called(worst.destination)} {_STANDS[worst.does]}{since}"
+    stands = f"{visit.called(worst.destination)} {_BLOCKED_TEXT[worst.does]}{since}"
     dead = plural(worst.total, "dead letter")
     title = f"{waiting(worst)}: {stands}" if worst.waits else f"{stands} and has {dead}"
     until = "" if worst.until_at is None else f", until {minute(worst.until_at, now)}"
     by = "Paused by " if worst.does is Does.PAUSED else ""
     why = f"{by}{worst.why}{until}. " if worst.why else ""
-    rest = "Other destinations are not affected." if _others_go_on(visit, found) else ""
+    rest = "Other destinations are not affected." if _others_unaffected(visit, found) else ""
     return Headline(DOES[worst.does].icon, "warn", title, f"{why}{rest}".strip())
 
 

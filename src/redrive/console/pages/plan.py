@@ -29,7 +29,7 @@ from redrive.operations.history import History
 from redrive.recovery.plans import RATE, Pacing
 from redrive.recovery.preview import Selection, Survey
 
-_PRESSED_S: Final = 60
+_RESUBMIT_S: Final = 60
 """Seconds during which resubmitting the same form returns the existing plan."""
 _FLAGS: Final = {
     "tenant": "tenant",
@@ -162,7 +162,7 @@ def _frozen(visit: Visit, chosen: Selection, query: Mapping[str, str]) -> tuple[
     return replace(chosen, filter=fixed), {**query, **{name: iso(at) for name, at in times.items() if at is not None}}
 
 
-def _name(visit: Visit, query: Mapping[str, str]) -> Hashable:
+def _cache_key(visit: Visit, query: Mapping[str, str]) -> Hashable:
     """Return a preview's cache key, which includes the user's access restrictions and the active pauses."""
     paused = frozenset((one.kind, one.name, one.paused_at) for one in visit.pauses)
     whose = (visit.actor.tenants, visit.actor.event_types, visit.tenant)
@@ -172,14 +172,14 @@ def _name(visit: Visit, query: Mapping[str, str]) -> Hashable:
 def new(visit: Visit) -> Response:
     """Preview a replay without changing anything. Large selections are inspected in the background."""
     chosen, query = selection(visit), choosing.query(visit)
-    task = visit.late.find(_name(visit, query)) if visit.form or visit.given("each") is not None else None
+    task = visit.late.find(_cache_key(visit, query)) if visit.form or visit.given("each") is not None else None
     if task is None or (task.age_s > late.GOOD_S and not visit.form):
         counts = _counted(visit, chosen)
         fixed, frozen = _frozen(visit, chosen, query)
         if sum(one.count for one in counts) <= late.QUICK:
             return _plan(visit, fixed, _look(visit, fixed), frozen)
         task = visit.late.begin(
-            [_name(visit, query), _name(visit, frozen)],
+            [_cache_key(visit, query), _cache_key(visit, frozen)],
             lambda: _look(visit, fixed).summed(),
             about=Looking(counts, frozen, visit.now),
         )
@@ -232,13 +232,13 @@ def _plan(
         to_one=next((group.destination for group in found.groups if group.again), None),
         options=options(visit, query),
         second=second,
-        shown=_shown(found, second=second),
+        shown=_fingerprint(found, second=second),
         over=rules.approve_over,
         good_for=rules.good_for,
         delivery=visit.given("delivery"),
-        bound=_bound(visit, found),
+        bound=_violated_rule(visit, found),
         reason=visit.given("reason") or "",
-        mended=_mended(visit, found),
+        mended=_suggested_reason(visit, found),
         settled=look.consent if look.settled else None,
         consent=look.consent,
         consent_lapsed=chosen.doubts_settled and not look.settled,
@@ -251,19 +251,19 @@ def _plan(
         doubts=DOUBTS,
         later=bool(found.selected and not now.selected),
         kept=kept[0] if kept and not now.selected else None,
-        **_shut(visit, now),
+        **_blocked_destination(visit, now),
         categories=CATEGORIES,
         tenants=sorted(visit.actor.tenants or {tenant for tenant, _ in visit.destinations.values()}),
         takes=round(found.selected * 1e6 / RATE.per_second),
     )
 
 
-def _shown(found: Survey, *, second: bool) -> str:
+def _fingerprint(found: Survey, *, second: bool) -> str:
     """Return a fingerprint of the previewed action, which is checked when the form is submitted."""
     return f"{'approve' if second else 'send'} {found.digest}"
 
 
-def _shut(visit: Visit, found: Survey) -> dict[str, Any]:
+def _blocked_destination(visit: Visit, found: Survey) -> dict[str, Any]:
     """Return the excluded destination, if there is only one, and its last test result if it is paused."""
     to = {group.destination for group in found.groups if group.left_out}
     shut = next(iter(to)) if len(to) == 1 else None
@@ -274,7 +274,7 @@ def _shut(visit: Visit, found: Survey) -> dict[str, Any]:
     return {"shut": shut, "trial": trial(done, pause.paused_at)}
 
 
-def _bound(visit: Visit, found: Survey) -> str | None:
+def _violated_rule(visit: Visit, found: Survey) -> str | None:
     """Return the rule that would reject the plan (``tenants``, ``many`` or ``proof``), so the page can advise."""
     rules = visit.app.plans.rules()
     ceiling = rules.ceiling(visit.actor.role)
@@ -285,7 +285,7 @@ def _bound(visit: Visit, found: Survey) -> str | None:
     return "proof" if rules.proof_for & set(found.causes) and found.without_change(restart_counts=True) else None
 
 
-def _mended(visit: Visit, found: Survey) -> str:
+def _suggested_reason(visit: Visit, found: Survey) -> str:
     """Suggest a replay reason from the fixes recorded in the ledger."""
     known = [dated(one.text, visit.now) for one in found.evidence]
     return "; ".join(known[:3]) if all(one.ok for one in found.evidence) else ""
@@ -309,7 +309,7 @@ def create(visit: Visit) -> Response:
     choosing.check_posted(visit)
     chosen, how, reason = selection(visit), pacing(visit), visit.form.get("reason", "")
     check_reason(reason)
-    seen = visit.late.find(_name(visit, choosing.query(visit)))
+    seen = visit.late.find(_cache_key(visit, choosing.query(visit)))
     many = sum(one.count for one in (_counted(visit, chosen) if seen is None else seen.about.counts))
     beside = many > late.QUICK
 
@@ -327,7 +327,7 @@ def create(visit: Visit) -> Response:
         [pressed, (str(visit.actor), number)],
         make,
         about=Making(visit.form, many, number),
-        good_s=_PRESSED_S,
+        good_s=_RESUBMIT_S,
         beside=beside,
         decided=True,
     )
@@ -340,11 +340,11 @@ def _make(visit: Visit, chosen: Selection, how: Pacing, reason: str, *, beside: 
     """Create the plan if it matches the preview, start it unless it needs approval, and return its ID."""
     look = _look(visit, chosen)
     second = visit.app.plans.rules().needs_second(look.now.selected)
-    if look.now.selected and visit.seen.get("plan") != _shown(look.now, second=second):
+    if look.now.selected and visit.seen.get("plan") != _fingerprint(look.now, second=second):
         if beside:  # replace the cached preview, so that the next page shows the current selection
             query = choosing.query(visit)
             about = Looking(_counted(visit, chosen), query, visit.now)
-            visit.late.begin([_name(visit, query)], look.summed, about=about, beside=False)
+            visit.late.begin([_cache_key(visit, query)], look.summed, about=about, beside=False)
         raise Conflict("the plan has changed since the preview", param="plan", hint="review it and submit again")
     chosen = replace(chosen, doubts_settled=look.settled)
     view = visit.app.plans.create(chosen, reason=reason, actor=visit.actor, pacing=how, seen=look.now)

@@ -79,7 +79,7 @@ def show(visit: Visit) -> Response:
         reasons=reasons,
         rest=view.progress.to_go + sum(one.count for one in reasons if one.why in _STILL_DEAD),
         again=choosing.as_query(visit, view),
-        checks=[*bounds(visit, view.shown.get("tenants", ()), view.selected), *_second(visit, view)],
+        checks=[*bounds(visit, view.shown.get("tenants", ()), view.selected), *_approval_check(visit, view)],
         canary=None if planned or not view.canary else canary(visit.app.releases.canary(view.id)),
         skipped=SKIPPED,
         pace=_pace(visit, view),
@@ -103,7 +103,7 @@ def _changes(visit: Visit, view: RedriveView, *, seen: bool) -> Task:
     )
 
 
-def _second(visit: Visit, view: RedriveView) -> Iterator[Check]:
+def _approval_check(visit: Visit, view: RedriveView) -> Iterator[Check]:
     """Yield the approval check, if the plan is awaiting approval."""
     if view.awaits_approval and visit.may(Role.APPROVER) and not is_same_person(visit.actor, view.author):
         yield Check("yes", "ok", "Approval", "You can approve: you are an approver and not the requester")

@@ -15,7 +15,7 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.preview import Group, Survey
 
 _PAGE: Final = 50
-_ASKED: Final = 20
+_MAX_CHECKED: Final = 20
 """Maximum number of destinations checked for reported duplicates."""
 
 
@@ -63,7 +63,7 @@ def twice(visit: Visit, groups: Iterable[Group], seen_at: int) -> Check:
     in_doubt, many = {group.destination for group in doubted}, sum(group.in_doubt for group in doubted)
     if not many:
         return Check("yes", "ok", "No earlier side effects", "No previous attempt took effect")
-    to, repeats = visit.several(in_doubt), [visit.repeats(one, seen_at) for one in list(in_doubt)[:_ASKED]]
+    to, repeats = visit.several(in_doubt), [visit.repeats(one, seen_at) for one in list(in_doubt)[:_MAX_CHECKED]]
     if all(group.recognised for group in doubted) and len(repeats) == len(in_doubt) and all(repeats):
         told = f"{many:,} may have taken effect, but {to} deduplicates by ID (duplicates reported: {sum(repeats):,})"
         return Check("yes", "ok", "Receiver deduplicates", told)

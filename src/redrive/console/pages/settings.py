@@ -22,7 +22,7 @@ from redrive.webhooks.url import parse_url
 
 _TIMES: Final = {"max_age": "Max age", "base": "Initial backoff", "cap": "Max backoff"}
 _LIMITS: Final = ("rate", "concurrency")
-_AS_IT_IS: Final = (
+_CONFLICT_HINT: Final = (
     "nothing was saved. The form now shows the current values with your edits: review them and save again"
 )
 
@@ -55,11 +55,11 @@ def show(visit: Visit) -> Response:
         edition=found.settings.digest(),
         whose=visit.whose(found.destination_id),
         rotates=may_set_all(visit.actor),
-        limits={**_limits(gate), "limits": _permitted(gate).digest},
+        limits={**_limits(gate), "limits": _configured(gate).digest},
     )
 
 
-def _permitted(gate: GateView | None) -> Limit:
+def _configured(gate: GateView | None) -> Limit:
     """Return the explicitly configured limits."""
     return Limit() if gate is None else gate.limit
 
@@ -76,9 +76,9 @@ def limit(visit: Visit) -> Response:
     check_reason(reason)
     gate = Gate(GateKind.DESTINATION, found.destination_id)
     view = gate_at(visit, gate)
-    permitted, shown = _permitted(view), {**_limits(view), **visit.seen}
+    permitted, shown = _configured(view), {**_limits(view), **visit.seen}
     if shown.get("limits", permitted.digest) != permitted.digest:
-        raise Conflict("someone else changed the limits while you were editing", hint=_AS_IT_IS)
+        raise Conflict("someone else changed the limits while you were editing", hint=_CONFLICT_HINT)
     given = {name: text.strip() for name in _LIMITS if (text := visit.form.get(name, "")).strip() != shown[name]}
     if not given:
         raise InvalidInput("no changes to save", hint="edit a limit first")
@@ -113,7 +113,7 @@ def change(visit: Visit) -> Response:
     """Save the edited fields. Raises :class:`Conflict` after a concurrent edit."""
     found = _destination(visit)
     if visit.seen.get("edition") != found.settings.digest():
-        raise Conflict("someone else changed the settings while you were editing", hint=_AS_IT_IS)
+        raise Conflict("someone else changed the settings while you were editing", hint=_CONFLICT_HINT)
     made = _read(found.settings, visit)
     if made == found.settings:
         raise InvalidInput("no changes to save", hint="edit a setting first")
