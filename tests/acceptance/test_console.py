@@ -391,7 +391,7 @@ def test_rejected_form_keeps_its_input_and_page(here: Night) -> None:
 
     page = ops.get(f"/redrives/new?destination={identifier}").text
     page = refused(page, "Replay 3", 403, rate="900", reason="a corrected table")
-    assert "An operator may go as fast as" in words(page)
+    assert re.search(r'role="alert">.*operator.*10/s', page), "the error names the role and its rate limit"
     assert 'value="900"' in page
     assert 'value="a corrected table"' in page
     leads_on(page, f"/redrives/new?destination={identifier}&until=")
@@ -535,7 +535,7 @@ def test_large_plan_is_created_once_in_the_background(here: Night, monkeypatch: 
     while 'aria-busy="true"' in late.text:
         late = ops.get(link(other, "Refresh"))
     assert late.status_code == 422
-    assert "Nothing would come back" in words(late.text)
+    assert "No dead letters to replay" in words(late.text)
     assert "something else" in late.text, "what was filled in stays"
     assert len(here.app.plans.list()) == 1
 

@@ -60,7 +60,7 @@ def test_every_page_requires_sign_in(here: Night) -> None:
     )
     assert (page.headers["cache-control"], page.headers["x-content-type-options"]) == ("no-store", "nosniff")
     wrong = stranger.post("/sign-in", data={"token": "redrive_wrong"})
-    assert (wrong.status_code, "Nobody has this token" in wrong.text) == (401, True)
+    assert (wrong.status_code, "Unknown token" in wrong.text) == (401, True)
 
 
 @pytest.mark.promise("console-closed")
@@ -73,7 +73,7 @@ def test_link_works_once_and_sign_out_ends_the_session(here: Night) -> None:
     assert "You are signed in" in answer.text
     assert all(word in cookie for word in ("httponly", "samesite=strict", "path=/;"))
     assert browser.get("/").status_code == 200
-    assert "used already" in TestClient(Console(here.app)).get(link).text
+    assert "already used" in TestClient(Console(here.app)).get(link).text
     kept = dict(browser.cookies)
     browser.post("/sign-out", data={})
     assert browser.get("/").status_code == 303
@@ -99,7 +99,7 @@ def test_form_can_be_resubmitted_after_the_session_expires(here: Night) -> None:
     again, kept = form(late.text, "Sign in and submit")
     assert (again, kept) == (action, filled)
     wrong = ops.post(again, data=kept | {"token": "redrive_wrong"})
-    assert (wrong.status_code, "Nobody has this token" in wrong.text) == (401, True)
+    assert (wrong.status_code, "Unknown token" in wrong.text) == (401, True)
     assert here.app.plans.show(plan.id).state == "releasing"
     assert "Halted by you" in words(press(ops, wrong.text, "Sign in and submit", token=secret))
     assert here.app.plans.show(plan.id).state == "halted"

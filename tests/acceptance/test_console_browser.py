@@ -259,7 +259,7 @@ def test_background_plan_error_appears_automatically(
         expect(page.locator("h1")).to_contain_text("Creating a plan for 12")
         here.app.letters.discard(Selection(DeadFilter(tenant="acme")), reason="a test")
         slowly.go.set()
-        expect(page.locator("main")).to_contain_text("Nothing would come back", timeout=20_000)
+        expect(page.locator("main")).to_contain_text("No dead letters to replay", timeout=20_000)
 
 
 @pytest.mark.promise("console-posts")
