@@ -1,17 +1,24 @@
-"""What the README prints runs as printed."""
+"""The examples in the README and the webhook tutorial run."""
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import socket
+import sqlite3
 import stat
 import subprocess
 import sys
 import time
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+from tests.acceptance.pages import examples
+
+from redrive.receiver import verify
+from redrive.testing.inbox import Inbox
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text()
@@ -63,7 +70,7 @@ def free_port() -> int:
 
 @pytest.mark.promise("readme-example")
 def test_the_ten_lines_do_what_they_say(tmp_path: Path, environ: dict[str, str]) -> None:
-    (code,) = blocks("In ten lines", "python")
+    (code,) = blocks("Run a job", "python")
     assert len([line for line in code.splitlines() if line.strip()]) <= 12
     (tmp_path / "example.py").write_text(code)
     printed = shell("python -W error example.py", tmp_path, environ)
@@ -71,7 +78,7 @@ def test_the_ten_lines_do_what_they_say(tmp_path: Path, environ: dict[str, str])
 
 
 def test_the_move_to_a_server_is_another_url(tmp_path: Path, environ: dict[str, str], database: str) -> None:
-    (code,) = blocks("In ten lines", "python")
+    (code,) = blocks("Run a job", "python")
     moved, replaced = re.subn(r'Redrive\("sqlite:[^"]*"\)', f'Redrive("{database}")', code)
     assert replaced == 1
     (tmp_path / "example.py").write_text(moved)
@@ -82,12 +89,12 @@ def test_the_move_to_a_server_is_another_url(tmp_path: Path, environ: dict[str, 
 
 @pytest.mark.promise("readme-quickstart")
 def test_the_quickstart_delivers_a_signed_webhook(tmp_path: Path, environ: dict[str, str]) -> None:
-    section = "Send a signed webhook in five minutes"
     port = str(free_port())  # the only change: 8000 may be somebody else's here
-    prepare, publish = (block.replace("8000", port) for block in blocks(section, "sh"))
-    (code,) = (block.replace("8000", port) for block in blocks(section, "python"))
+    prepare, publish = (block.replace("8000", port) for block in examples("first-webhook", "sh"))
+    shop, code = (block.replace("8000", port) for block in examples("first-webhook"))
+    (tmp_path / "shop.py").write_text(shop)
     (tmp_path / "receiver.py").write_text(code)
-    shell(prepare, tmp_path, environ)
+    environ["REDRIVE_APP"] = shell(prepare + 'echo "$REDRIVE_APP"', tmp_path, environ).splitlines()[-1]
     receiver = subprocess.Popen(
         [sys.executable, "receiver.py"],
         cwd=tmp_path,
@@ -105,11 +112,47 @@ def test_the_quickstart_delivers_a_signed_webhook(tmp_path: Path, environ: dict[
         receiver.terminate()
         out, errors = receiver.communicate(timeout=10)
     (delivery,) = set(re.findall(r"dlv_[0-9a-z]{26}", printed))
-    assert out == f'verified: {delivery} {{"order": "A-1", "total_cents": 4200}}\n', errors
+    assert out.startswith(f"verified: {delivery} "), errors
+    assert json.loads(out.split(" ", 2)[2]) == {"order": "A-1", "total_cents": 4200}
     assert re.search(rf"{delivery}.*delivered|delivered.*{delivery}", printed), printed
     timeline = shell(f"redrive delivery timeline {delivery}", tmp_path, environ)
     assert "delivered" in timeline
     assert "204" in timeline
+
+
+def test_a_rejected_webhook_is_replayed(tmp_path: Path, environ: dict[str, str]) -> None:
+    (export,), (code,) = (blocks("Send a webhook", language) for language in ("sh", "python"))
+    (replay,) = blocks("Replay dead letters", "sh")
+    secret = environ["WEBHOOK_SECRET"] = shell(export + 'echo "$WEBHOOK_SECRET"', tmp_path, environ).strip()
+    with closing(Inbox()) as inbox:
+        inbox.answer(404)
+        code, replaced = re.subn(r'"https://[^"]+"', f'"{inbox.url}", allow_http=True', code)
+        assert replaced == 1
+        local = f'app.address_policy = app.address_policy.build(["127.0.0.0/8"], [{inbox.port}], True)'
+        (tmp_path / "example.py").write_text(code.replace("app.init()", f"app.init()\n{local}"))
+        (tmp_path / "redrive.toml").write_text(
+            f'allowed_private = ["127.0.0.0/8"]\nallowed_ports = [{inbox.port}]\nallow_http = true\n'
+        )
+        shell("python -W error example.py", tmp_path, environ)
+        with subprocess.Popen([sys.executable, "-m", "redrive", "worker"], cwd=tmp_path, env=environ) as worker:
+            try:
+                shell(replay.rstrip() + " --yes", tmp_path, environ)
+            finally:
+                worker.terminate()
+        first, second = (verify(secret, request.headers, request.body) for request in inbox.requests)
+    assert (first.id, first.body) == (second.id, second.body)
+
+
+def test_the_sweep_keeps_held_and_recent_rows(tmp_path: Path, environ: dict[str, str]) -> None:
+    (config,), (commands,) = (blocks("Delete expired rows", language) for language in ("toml", "sh"))
+    (tmp_path / "redrive.toml").write_text(config)
+    with closing(sqlite3.connect(tmp_path / "shop.db", isolation_level=None)) as database:
+        database.executescript((ROOT / "examples/cleanup/schema.sql").read_text())
+        ages = [(1, "-200 days"), (2, "-200 days"), (3, "-100 days")]
+        database.executemany("INSERT INTO viewing_note VALUES (?, 'acme', datetime('now', ?), '')", ages)
+        database.execute("INSERT INTO legal_hold VALUES (1, 'acme', 2, 'dispute', NULL)")
+        shell(commands, tmp_path, environ)
+        assert database.execute("SELECT id FROM viewing_note ORDER BY id").fetchall() == [(2,), (3,)]
 
 
 def wait_for(receiver: subprocess.Popen[str], port: int) -> None:
@@ -149,6 +192,4 @@ def test_links_lead_somewhere() -> None:
 @pytest.mark.promise("never-exactly-once")
 def test_it_never_promises_exactly_once() -> None:
     assert "at least once" in README.lower()
-    promised = README[README.index("## What it promises") : README.index("What it does not promise")]
-    assert "exactly" not in promised.lower()
-    assert "exactly once" not in README[: README.index("What it does not promise")].lower()
+    assert "exactly" not in README[: README.index("## Limitations")].lower()

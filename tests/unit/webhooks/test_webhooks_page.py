@@ -60,7 +60,7 @@ def meaning(outcome: Outcome) -> tuple[str, str]:
 
 @pytest.mark.promise("webhooks-page-true")
 def test_every_status_means_what_the_page_says() -> None:
-    table = rows("status")
+    table = rows("Status")
     seen: dict[str, Observation] = {str(status): Response(status) for status in range(1000)}
     check(table, seen, lambda row, name: covers(row[0], int(name)))
     disabling = [row[0] for row in table if "disabled" in row[3]]
@@ -74,19 +74,19 @@ def test_every_failure_means_what_the_page_says() -> None:
         seen[f"{'yes' if sent else 'no'} {phase} {fault}"] = Failure(phase, fault, sent)
     # No connection was free: whatever else is known, the row of `pool` is meant.
     seen[f"no {Phase.CONNECT} {NO_SLOT}"] = Failure(Phase.CONNECT, Fault.TIMEOUT, False, NO_SLOT)
-    table = rows("write called")
+    table = rows("Write started")
     check(table, seen, lambda row, name: all(named(cell, word) for cell, word in zip(row, name.split(), strict=False)))
 
 
 @pytest.mark.promise("webhooks-page-true")
 def test_whom_an_answer_makes_wait_is_what_the_page_says() -> None:
-    table = rows("answer")
+    table = rows("Response")
     used = set()
     for status in range(1000):
         for column, headers in ((1, ((b"retry-after", b"5"),)), (2, ())):
             outcome = TABLE.classify(Response(status, headers), 0)
             if outcome.kind in (OutcomeKind.RETRYABLE, OutcomeKind.UNKNOWN):
-                row = next(row for row in table if row[0] in (str(status), "any other that is tried again"))
+                row = next(row for row in table if row[0] in (str(status), "any other"))
                 used.add(row[0])
                 assert row[column].startswith("the whole destination" if blocks(outcome) else "this delivery"), status
     assert len(used) == len(table)
@@ -96,7 +96,7 @@ def test_whom_an_answer_makes_wait_is_what_the_page_says() -> None:
 
 @pytest.mark.promise("webhooks-page-true")
 def test_the_headers_are_those_of_the_request() -> None:
-    listed = [row[0].strip("`").lower() for row in rows("header")]
+    listed = [row[0].strip("`").lower() for row in rows("Header")]
     assert listed == [name.decode().lower() for name in (*VARYING, SIGNATURE)]
 
 

@@ -1,4 +1,4 @@
-"""docs/defaults.md says what the code does."""
+"""The documented retry and concurrency defaults match the code."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from redrive.domain.policy import JOBS, WEBHOOKS, Jitter, Policy
 from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
 from redrive.worker.settings import WorkerSettings
 
-PAGE = (Path(__file__).parents[2] / "docs" / "defaults.md").read_text()
+DOCS = Path(__file__).parents[2] / "docs"
+PAGE = (DOCS / "retries.md").read_text()
 
 
 def after(policy: Policy, u: float) -> int:
@@ -40,33 +41,32 @@ def test_webhooks_outlive_a_weekend_and_jobs_a_night() -> None:
         assert after(policy, 1.0) < policy.max_age
 
 
-def test_the_page_has_the_numbers() -> None:
+@pytest.mark.parametrize(("name", "policy", "unit", "digits"), [("Job", JOBS, HOUR, 0), ("Webhook", WEBHOOKS, DAY, 1)])
+def test_the_tables_match_the_default_policies(name: str, policy: Policy, unit: int, digits: int) -> None:
+    span = " to ".join(f"{after(policy, u) / unit:.{digits}f}" for u in (0, 1)) + {HOUR: " hours", DAY: " days"}[unit]
+    assert f"| {name} | {policy.max_attempts} | {policy.max_age // DAY} days | {span} |" in PAGE
+    backoff = f"{policy.base // SECOND} s | {policy.factor:g} | {policy.cap // HOUR} h"
+    assert f"| {name} | {backoff} | {waits(policy)}, ... |" in PAGE
+
+
+def test_the_slot_counts_match_the_defaults() -> None:
     settings = WorkerSettings()
-    threaded = settings.for_threads()
-    assert f"| a webhook is tried | {WEBHOOKS.max_attempts} times, within {WEBHOOKS.max_age // DAY} days |" in PAGE
-    assert f"| a Python job is tried | {JOBS.max_attempts} times, within {JOBS.max_age // DAY} days |" in PAGE
-    assert f"| a worker runs at once | {settings.slots} deliveries (its slots) |" in PAGE
-    assert f"| and where a handler is not async | {threaded.slots} |" in PAGE
+    assert f"{settings.slots} slots by default, or {settings.for_threads().slots} " in (DOCS / "jobs.md").read_text()
     assert settings.spare == settings.slots // 5
-    days = f"{after(WEBHOOKS, 0) / DAY:.1f} to {after(WEBHOOKS, 1) / DAY:.1f} days"
-    hours = f"{after(JOBS, 0) / HOUR:.0f} to {after(JOBS, 1) / HOUR:.0f} hours"
-    assert f"| webhook | {waits(WEBHOOKS)}, ... | {WEBHOOKS.cap // HOUR} h | {days} |" in PAGE
-    assert f"| Python job | {waits(JOBS)}, ... | {JOBS.cap // HOUR} h | {hours} |" in PAGE
-    assert f"they go on for {hours}, and while a webhook's receiver is down for {days}." in PAGE.replace("\n", " ")
 
 
 def test_the_policy_for_cron_and_ci_is_that_of_0_3_0() -> None:
-    (text,) = (line.partition(" = ")[2] for line in PAGE.splitlines() if line.startswith("SOON = "))
-    soon = eval(text, {"Policy": Policy})
-    assert soon.version == 2839974666849960895, "as 0.3.0 stored its default"
-    assert after(soon, 1) < 64 * SECOND
+    (text,) = (line.partition(" = ")[2] for line in PAGE.splitlines() if line.startswith("SHORT = "))
+    short = eval(text, {"Policy": Policy})
+    assert short.version == 2839974666849960895, "as 0.3.0 stored its default"
+    assert after(short, 1) < 64 * SECOND
     assert "give destinations `--max-attempts 4`" in PAGE
     assert after(replace(WEBHOOKS, max_attempts=4), 1) < 2 * MINUTE
 
 
 def test_the_command_for_destinations_of_0_3_0_gives_them_todays_policy() -> None:
-    (command,) = (line for line in PAGE.splitlines() if line.startswith("`redrive destination change"))
-    words = command.split("`")[1].split()[4:]
+    (command,) = (line for line in PAGE.splitlines() if line.startswith("$ redrive destination change"))
+    words = command.split()[5:]
     options = {
         name.removeprefix("--").replace("-", "_"): value for name, value in zip(words[::2], words[1::2], strict=True)
     }

@@ -1,0 +1,121 @@
+"""The Python examples in the guides behave as described."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from types import ModuleType
+from unittest.mock import Mock, patch
+
+import pytest
+from fastapi.testclient import TestClient
+from sqlalchemy import Engine, text
+from tests.acceptance.cli_rig import call, environment
+from tests.acceptance.pages import ROOT, examples
+
+from redrive import Conflict, Redrive, Unknown
+from redrive.testing import Sandbox
+
+Load = Callable[[str], ModuleType]
+
+
+@pytest.fixture
+def load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Load]:
+    """Run all examples of a page as one script in an empty directory."""
+    monkeypatch.chdir(tmp_path)
+    module = ModuleType("__main__")
+
+    def run(page: str) -> ModuleType:
+        exec(compile("\n".join(examples(page)), f"{page}.md", "exec", dont_inherit=True), vars(module))
+        return module
+
+    yield run
+    for value in vars(module).values():
+        if isinstance(value, Redrive):
+            value.close()
+        elif isinstance(value, Engine):
+            value.dispose()
+
+
+def test_jobs_are_deduplicated_by_typed_key(load: Load, capsys: pytest.CaptureFixture[str]) -> None:
+    app = load("jobs").app
+    app.run(burst=True)
+    assert capsys.readouterr().out == "invoice for A-1\n"
+    assert not app.enqueue("invoice", {"id": "A-1"}, key="A-1").created
+    with pytest.raises(Conflict):
+        app.enqueue("invoice", {"id": "A-2"}, key="A-1")
+    assert all(app.enqueue("invoice", {}, key=key).created for key in (7, "7"))
+
+
+@pytest.mark.parametrize(("lookups", "charges"), [([True], 1), ([False], 2), ([None, True], 1)])
+def test_confirm_decides_whether_to_charge_again(load: Load, lookups: list[bool | None], charges: int) -> None:
+    page = load("retries")
+    page.payments = Mock(exists=Mock(side_effect=lookups), charge=Mock(side_effect=[Unknown(), None]))
+    with Sandbox(page.app) as sandbox:
+        page.app.enqueue("charge", {"cents": 4200}, key="A-1")
+        sandbox.drain()
+    assert (page.payments.exists.call_count, page.payments.charge.call_count) == (len(lookups), charges)
+
+
+def test_the_outbox_commits_and_rolls_back_with_the_order(load: Load) -> None:
+    page = load("outbox")
+    page.place_order("A-1")
+    with patch.object(page.app, "enqueue", side_effect=RuntimeError), pytest.raises(RuntimeError):
+        page.place_order("A-2")
+    page.app.run(burst=True)
+    with page.engine.connect() as connection:
+        assert connection.execute(text("SELECT * FROM orders")).all() == [("A-1", 10)]
+    again = [page.app.publish("order.placed", {"id": key}, event_id=("placed", key)) for key in ("A-1", "A-2")]
+    assert [event.created for event in again] == [False, True]
+
+
+def test_an_embedded_worker_runs_a_batch(load: Load, capsys: pytest.CaptureFixture[str]) -> None:
+    page = load("asyncio")
+    assert [job.created for job in page.jobs] == [n != 1 for n in range(100)]
+    assert [event.created for event in page.events] == [True] * 100
+
+    async def work() -> list[str]:
+        lines: list[str] = []
+        async with asyncio.timeout(60), page.background_worker():
+            while len(lines) < 100:
+                lines += capsys.readouterr().out.splitlines()
+                await asyncio.sleep(0.01)
+        return lines
+
+    assert sorted(asyncio.run(work())) == sorted(f"reindexed {n}" for n in range(100))
+
+
+def test_a_destination_is_registered_and_changed(load: Load) -> None:
+    page = load("sending-webhooks")
+    assert len(page.event.deliveries) == 1
+    assert page.app.destinations.get("accounting", tenant="acme").settings == page.updated != page.current
+    assert page.app.publish("order.item.added", {}, event_id="item", tenant="acme").deliveries == ()
+
+
+def test_fastapi_enqueues_one_job_per_customer(load: Load, capsys: pytest.CaptureFixture[str]) -> None:
+    page = load("fastapi")
+    with TestClient(page.api) as client:
+        for _ in range(2):
+            assert client.post("/customers", json={"email": "ada@example.org"}).status_code == 201
+    page.jobs.run(burst=True)
+    assert capsys.readouterr().out == "mail to ada@example.org\n"
+
+
+def test_a_django_worker_runs_a_committed_job(tmp_path: Path) -> None:
+    shutil.copytree(ROOT / "examples/django", tmp_path, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.db*"))
+    for name, code in zip(("jobs", "customers", "worker"), examples("django"), strict=True):
+        (tmp_path / "shop" / f"{name}.py").write_text(code)
+
+    def manage(*arguments: str) -> None:
+        subprocess.run(
+            [sys.executable, "manage.py", *arguments], cwd=tmp_path, env=environment(), check=True, timeout=60
+        )
+
+    manage("migrate")
+    call("init", "--app", "shop.worker:jobs", cwd=tmp_path)
+    manage("shell", "-c", "from shop.customers import sign_up; sign_up('ada@example.org')")
+    assert "mail to ada@example.org" in call("worker", "--app", "shop.worker:jobs", "--burst", cwd=tmp_path).out
