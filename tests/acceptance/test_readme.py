@@ -151,7 +151,8 @@ def test_the_sweep_keeps_held_and_recent_rows(tmp_path: Path, environ: dict[str,
         ages = [(1, "-200 days"), (2, "-200 days"), (3, "-100 days")]
         database.executemany("INSERT INTO viewing_note VALUES (?, 'acme', datetime('now', ?), '')", ages)
         database.execute("INSERT INTO legal_hold VALUES (1, 'acme', 2, 'dispute', NULL)")
-        shell(commands, tmp_path, environ)
+        for command in commands.splitlines():
+            shell(command, tmp_path, environ)
         assert database.execute("SELECT id FROM viewing_note ORDER BY id").fetchall() == [(2,), (3,)]
 
 
