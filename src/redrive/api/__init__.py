@@ -1,8 +1,7 @@
-"""The REST API: what the command line does, over the same use-cases, as an ASGI application::
+"""The REST API, as an ASGI application. Requires the ``redrive[console]`` extra.
 
-    Api(app)  # answers below /api/v1, for whoever has a token of app.tokens
-
-``docs/openapi.json`` describes it, and docs/api.md says how to use it. It needs the extra ``redrive[console]``.
+``Api(app)`` serves ``/api/v1`` and authenticates requests with tokens from ``app.tokens``. See ``docs/openapi.json``
+for the reference.
 """
 
 from redrive.api.application import Api as Api

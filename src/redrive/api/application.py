@@ -1,4 +1,4 @@
-"""The API as an ASGI application: reading requests, handing them to their routes, and answering."""
+"""The ASGI application: authentication, request parsing, routing and error responses."""
 
 from __future__ import annotations
 
@@ -38,19 +38,23 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("redrive.api")
 _REFUSAL: Final = 50
-"""Requests that a refused one counts for: it is written into the audit, for good."""
+"""Rate limit cost of a forbidden request. It is high because each one writes a permanent audit entry."""
 _LOOKERS: Final = 4
-"""Tokens that are looked up at once: a ledger keeps few connections open, and opening one takes far longer."""
+"""Maximum concurrent token lookups. The ledger keeps few connections open, and opening one costs more than waiting."""
 _MIB: Final = 1024 * 1024
 _HEADERS: Final = {"cache-control": "no-store", "x-content-type-options": "nosniff"}
 
 
 class Api:
-    """The API of an application, for a server of its own or mounted under any path of another.
+    """The REST API as an ASGI application. Serve it alone, or mount it under any path of another application.
 
-    Each caller may make as many requests as ``rate`` says. ``most_bytes`` is the largest body. ``resolve_actor`` takes
-    a request and says who asks, by what the application around it knows; where that is nobody, a token does.
-    ``origin``, as ``https://ops.example.com``, is needed only where a proxy changes the Host header.
+    Args:
+        app: The redrive application.
+        resolve_actor: Function that maps a Starlette request to an ``Actor``, using the host application's
+            authentication. If it returns None, a bearer token is required.
+        origin: Public origin, such as ``https://ops.example.com``. Needed only if a proxy rewrites the Host header.
+        rate: Request rate limit per caller.
+        most_bytes: Maximum request body size. Defaults to 8 MiB or twice the payload limit, whichever is larger.
     """
 
     def __init__(
@@ -82,7 +86,7 @@ class Api:
         await self._router(scope, receive, send)
 
     async def answer(self, request: Request, by_method: Mapping[str, Row]) -> Response:
-        """The answer, whatever goes wrong."""
+        """Handle a request, converting any exception to an error response."""
         caller: Caller | None = None
         try:
             with self._quota.place():
@@ -106,21 +110,23 @@ class Api:
         except RedriveError as exc:
             return refused(request, exc)
         except ClientDisconnect:
-            return Response(status_code=400)  # nobody reads it
+            return Response(status_code=400)  # the client has disconnected
         except Exception as exc:
             number = secrets.token_hex(6)
             _log.exception("request %s: unexpected %s", number, type(exc).__name__)
             return refused(request, errors.Internal(f"redrive failed; its log has this as request {number}"))
 
     def _check_page(self, request: Request) -> None:
-        """Raises :class:`Forbidden` for what another site has sent: a browser adds its cookies, by which the
-        application around this may know who asks, to that too. No site can add a token.
+        """Raise :class:`Forbidden` for a cross-site request.
+
+        ``resolve_actor`` may rely on cookies, which browsers attach to cross-site requests too. Bearer tokens need no
+        such check.
         """
         if from_own_page(request.headers, self._origin) is False:
             raise Forbidden("another site sent this", param="origin", hint="send it from a page of the same address")
 
     async def _holder(self, request: Request) -> Actor:
-        """Whoever the request's token is for."""
+        """Authenticate the request's bearer token and return its user."""
         scheme, _, secret = request.headers.get("authorization", "").partition(" ")
         if scheme.lower() != "bearer" or not secret.strip():
             raise Unauthenticated(
@@ -153,7 +159,7 @@ class Api:
         return await run_in_threadpool(lambda: row.act(caller, row.fields.read(given, "", caller)))
 
     async def _given(self, request: Request, row: Row) -> dict[str, Any]:
-        """What the request holds, as one object of JSON."""
+        """Merge the path parameters with the query string or JSON body."""
         if row.method == "GET":
             given = from_query(row.fields.shapes, request.query_params.multi_items())
         else:
@@ -183,7 +189,7 @@ class Api:
 
 
 def _here(guest: Actor) -> Actor:
-    """The same, on record as asking over the API: the console may have the same function."""
+    """Copy an actor with its audit source set to ``api``, since the console may share the resolver."""
     return Actor(guest, guest.role, "api", guest.tenants, guest.event_types)
 
 
@@ -208,7 +214,7 @@ def _answered(found: Any) -> Response:
 
 
 def refused(request: Request, exc: RedriveError, **more: str) -> Response:
-    """The answer that says what went wrong."""
+    """Build the error response for an exception."""
     below = str(request.scope.get("root_path", "")).rstrip("/") + BELOW
     return _json(errors.document(exc, below), exc.http_status, {**_HEADERS, **dict(errors.headers(exc)), **more})
 
@@ -220,7 +226,7 @@ def _json(value: Any, status: int, headers: Mapping[str, str]) -> Response:
 
 @cache
 def _description(root: str) -> bytes:
-    """Made once: anybody may ask for it."""
+    """Serialize the OpenAPI document. Cached because the endpoint is unauthenticated."""
     return json.dumps(openapi(root), ensure_ascii=False, separators=(",", ":")).encode()
 
 
@@ -246,7 +252,7 @@ async def _nothing(scope: Scope, receive: Receive, send: Send) -> None:
 
 
 def beside(api: ASGIApp, site: ASGIApp) -> ASGIApp:
-    """One application of two: the API for its own paths, and the site for all others."""
+    """Return an ASGI application that routes ``/api/`` to ``api`` and all other paths to ``site``."""
 
     async def serve(scope: Scope, receive: Receive, send: Send) -> None:
         path = str(scope.get("path", "")).removeprefix(str(scope.get("root_path", "")))

@@ -1,9 +1,9 @@
-"""Who may do what: the one place that decides it, for every route.
+"""Authorization for all API routes.
 
-A route takes a role. Who may touch only some tenants' work may use no route but those that say whose work they are
-about, by a parameter of one of the types below; and reading such a parameter refuses what is others', or says that it
-is not there. So a new route is closed to them until it says so, and what it is then given is theirs. The same holds for
-who may touch some event types only.
+Each route requires a role. A tenant-restricted caller may use only routes that identify a tenant through one of the
+parameter types below. Parsing such a parameter returns 403 or 404 for another tenant's data. New routes are therefore
+closed to restricted callers by default, and views receive only authorized values. Event type restrictions work the same
+way.
 """
 
 from __future__ import annotations
@@ -25,10 +25,13 @@ T = TypeVar("T")
 
 
 class Caller:
-    """Whoever asks, and the application that is asked: its enqueues are on record as the caller's.
+    """The context of an authenticated request.
 
-    ``if_match`` is the state that a change was made for, as the ETag of an earlier answer names it. ``names_tenant``:
-    the request itself says whose work it is about, also where the caller has one tenant's only.
+    Attributes:
+        actor: The authenticated user.
+        app: The application, set up to record this user as the producer of new deliveries.
+        if_match: Value of the If-Match header, if any.
+        names_tenant: Whether the request names a tenant explicitly, rather than inheriting the token's only tenant.
     """
 
     __slots__ = ("actor", "app", "if_match", "names_tenant")
@@ -46,7 +49,7 @@ class Caller:
 
 
 def admit(caller: Caller, least: Role, *, of_tenants: bool, of_events: bool) -> None:
-    """Raises :class:`Forbidden` unless the caller may use a route that takes the role ``least``."""
+    """Raise :class:`Forbidden` unless the caller's role, tenants and event types permit the route."""
     actor = caller.actor
     if actor.role < least:
         raise Forbidden(f"{actor.role.person} may not do that", param="actor", hint=f"it takes the role {least.label}")
@@ -65,7 +68,7 @@ def _types(actor: Actor) -> str:
 
 
 def _whose(value: Any, where: str, caller: Caller) -> str | None:
-    """The tenant that a request is about; None: everybody's work, for those who may see it."""
+    """Return the request's tenant, or None for all tenants if the caller is unrestricted."""
     own = caller.actor.tenants
     if value is None:
         if own is not None and len(own) != 1:
@@ -79,7 +82,7 @@ def _whose(value: Any, where: str, caller: Caller) -> str | None:
 
 
 def _owner(value: Any, where: str, caller: Caller) -> str:
-    """The tenant of new work."""
+    """Return the tenant that will own a new resource."""
     return _whose(value, where, caller) or "default"
 
 
@@ -107,7 +110,10 @@ EventType = Annotated[str, Kind({"type": "string"}, _event_type, of_events=True)
 
 
 def _towards(value: Any, where: str, caller: Caller) -> str:
-    """What a job's handler calls its destination. A registered one would be blamed for the job's failures."""
+    """Parse a job's destination.
+
+    Tenant-restricted callers may not name a webhook destination, because the job's failures would count against it.
+    """
     text = read_text(value, where, caller)
     if caller.actor.tenants is not None and text.startswith("dst_"):
         raise Forbidden("jobs go to no registered destination", param=where)
@@ -118,7 +124,7 @@ Towards = Annotated[str, Kind({"type": "string"}, _towards)]
 
 
 def _known(prefix: str, what: str, look: Callable[[Caller, str], object], *, of_events: bool = False) -> Kind:
-    """The ID of something that belongs to a tenant. What is another's is not there: ``look`` raises NotFound."""
+    """Build the parser for a tenant-owned resource's ID. ``look`` raises NotFound for other tenants' resources."""
 
     def read(value: Any, where: str, caller: Caller) -> str:
         text = read_text(value, where, caller)
@@ -153,7 +159,7 @@ REDRIVE: Final = _known(
 RedriveId = Annotated[str, REDRIVE, says("The redrive's ID")]
 
 
-# --- gates -------------------------------------------------------------------------------------------
+# Pause and limit scopes
 
 _GATES: Final = {kind.label: kind for kind in GateKind}
 _GATE: Final[Mapping[str, Any]] = {
@@ -180,7 +186,7 @@ def _gate(value: Any, where: str, caller: Caller) -> Gate:
 
 
 def _own_gate(value: Any, where: str, caller: Caller) -> Gate:
-    """A gate over the caller's own work alone: a tenant's, or a registered destination's."""
+    """Parse a scope. A tenant-restricted caller may name only its own tenants and their webhook destinations."""
     gate, own = _gate(value, where, caller), caller.actor.tenants
     if own is None or (gate.kind is GateKind.TENANT and gate.name in own):
         return gate
@@ -201,9 +207,9 @@ OwnGate = Annotated[
 
 
 def seen(caller: Caller, tenant: str | None, found: list[T], gate_of: Callable[[T], Gate]) -> list[T]:
-    """Of what stands at gates, what is over a tenant's work: at everything, at the tenant, and at its destinations.
+    """Keep the items whose scope is global, the tenant, or one of the tenant's destinations.
 
-    None: everybody's, as :data:`Whose` has it, as far as the caller's event types go there.
+    A ``tenant`` of None means all tenants, limited to the destinations that receive the caller's event types.
     """
     if tenant is None and caller.actor.sees_all:
         return found

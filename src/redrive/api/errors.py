@@ -1,4 +1,4 @@
-"""What goes wrong, as the API says it: an object with ``type``, ``code``, ``param``, ``message`` and ``doc_url``."""
+"""API-specific exceptions and the JSON error format."""
 
 from __future__ import annotations
 
@@ -29,39 +29,39 @@ TYPES: Final = {
     500: "internal",
     503: "unavailable",
 }
-"""By status. Every other one is of the type ``invalid_request``."""
+"""Error types by HTTP status. Any other status has the type ``invalid_request``."""
 
 
 class BadRequest(InvalidInput):
-    """The request is not one that HTTP and JSON allow."""
+    """The request is malformed, for example because its body is not a valid JSON object."""
 
     code = "bad_request"
     http_status = 400
 
 
 class NotJson(InvalidInput):
-    """A body must be JSON, and its Content-Type must say so."""
+    """The request body must be sent with Content-Type: application/json."""
 
     code = "not_json"
     http_status = 415
 
 
 class NoSuchMethod(InvalidInput):
-    """The path is there, and does not know the method. The Allow header has those that it knows."""
+    """The path does not support this HTTP method. The Allow header lists the supported methods."""
 
     code = "no_such_method"
     http_status = 405
 
 
 class Changed(Conflict):
-    """What was to be changed is no longer as If-Match says. Nothing was changed: get it again first."""
+    """The resource no longer matches If-Match, so the update was rejected. Fetch the resource and try again."""
 
     code = "changed"
     http_status = 412
 
 
 class TooManyRequests(RedriveError):
-    """This caller asks too often. Trying again after Retry-After is safe."""
+    """The caller exceeded the API's rate limit. It is safe to retry after the Retry-After delay."""
 
     code = "too_many_requests"
     http_status = 429
@@ -72,7 +72,7 @@ class TooManyRequests(RedriveError):
 
 
 class Overloaded(RedriveError):
-    """Too many requests are being answered already. Trying again after Retry-After is safe."""
+    """The server is handling too many requests. It is safe to retry after the Retry-After delay."""
 
     code = "overloaded"
     http_status = 503
@@ -80,14 +80,14 @@ class Overloaded(RedriveError):
 
 
 class Internal(RedriveError):
-    """A fault of redrive's own. Its log has the request's number, and a traceback."""
+    """An unexpected error occurred in redrive. The server log has a traceback under the request ID in the message."""
 
     code = "internal"
 
 
 @contextlib.contextmanager
 def once(*, repeatable: bool) -> Iterator[None]:
-    """Raises :class:`MaybeDone` where the ledger is lost in the middle of what cannot be repeated safely."""
+    """Raise :class:`MaybeDone` if the ledger becomes unavailable during an operation that is not idempotent."""
     try:
         yield
     except LedgerUnavailable as exc:
@@ -97,7 +97,7 @@ def once(*, repeatable: bool) -> Iterator[None]:
 
 
 def document(exc: RedriveError, below: str) -> dict[str, Any]:
-    """The body of the answer. ``below`` is where the API stands."""
+    """Build an error response body. ``below`` is the API's base path."""
     return {
         "error": {
             "type": TYPES.get(exc.http_status, "invalid_request"),
@@ -111,7 +111,7 @@ def document(exc: RedriveError, below: str) -> dict[str, Any]:
 
 
 def headers(exc: RedriveError) -> Iterator[tuple[str, str]]:
-    """What the answer says beside its body."""
+    """Yield the headers of an error response."""
     if isinstance(exc, Unauthenticated):
         yield "www-authenticate", "Bearer"
     wait = getattr(exc, "retry_after_s", 1.0 if isinstance(exc, LedgerError) else None)
@@ -120,7 +120,7 @@ def headers(exc: RedriveError) -> Iterator[tuple[str, str]]:
 
 
 def explained(code: str) -> dict[str, Any]:
-    """What an error's code means. Raises :class:`NotFound`."""
+    """Return the documentation of an error code, or raise :class:`NotFound`."""
     for kind in _tree(RedriveError):
         if kind.code == code:
             status = kind.http_status

@@ -1,4 +1,4 @@
-"""The OpenAPI 3.1 description, made from the table of routes."""
+"""Generation of the OpenAPI 3.1 document from the route table."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ of time, in microseconds."""
 
 
 def openapi(root: str = "") -> dict[str, Any]:
-    """The whole description, of an API that stands below ``root``."""
+    """Build the OpenAPI document for an API mounted at ``root``."""
     shapes, answers = Shapes(), Answers()
     paths: dict[str, dict[str, Any]] = {}
     for row in routes():
@@ -85,7 +85,7 @@ def _operation(row: Row, shapes: Shapes, answers: Answers) -> dict[str, Any]:
 
 
 def text() -> str:
-    """As the file has it: what fits on a line is on one."""
+    """Format the document for ``docs/openapi.json``, keeping short values on one line."""
     return _broken(openapi(), 0) + "\n"
 
 

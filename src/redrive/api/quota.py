@@ -1,4 +1,4 @@
-"""How many requests are taken: at once from all callers, and in a time from each."""
+"""The API's overall concurrency limit and per-caller rate limit."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _KNOWN: Final = 10_000
 
 
 class Quota:
-    """Used from one event loop. ``rate`` is each caller's; a second's worth of it may come at once."""
+    """Request limits for one event loop. Each caller gets ``rate``, with a burst of one second's requests."""
 
     def __init__(self, rate: Rate, at_once: int = AT_ONCE) -> None:
         self._rate = rate
@@ -28,7 +28,7 @@ class Quota:
 
     @contextlib.contextmanager
     def place(self) -> Iterator[None]:
-        """Meanwhile a request is answered. Raises :class:`Overloaded` where too many are."""
+        """Hold a concurrency slot during a request. Raises :class:`Overloaded` if none is free."""
         if self._open >= self._at_once:
             raise Overloaded(f"{self._open:,} requests are being answered already")
         self._open += 1
@@ -38,7 +38,7 @@ class Quota:
             self._open -= 1
 
     def charge(self, caller: str, requests: int = 1) -> None:
-        """Count a request, as so many. Raises :class:`TooManyRequests` where none is left."""
+        """Take ``requests`` tokens from the caller's bucket. Raises :class:`TooManyRequests` if it is empty."""
         now, interval = time.monotonic_ns() // 1000, self._rate.interval_ns
         full = self._full_ns.get(caller, 0)
         if not gates.tokens(full, interval, self._burst, now):

@@ -1,4 +1,4 @@
-"""What requests hold: a dataclass for each, whose annotations say how its JSON is read, and what its JSON Schema is."""
+"""Request validation. The annotations of a request's dataclass define both its parser and its JSON Schema."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from redrive.domain.instants import read_instant
 from redrive.errors import InvalidInput
 
 Read = Callable[[Any, str, Any], Any]
-"""(a value as JSON has it, where it stands, who asks) to what a route is given. Raises :class:`InvalidInput`."""
+"""Parser that takes (JSON value, parameter path, caller) and returns the value or raises :class:`InvalidInput`."""
 T = TypeVar("T")
 _SAFE: Final = 2**53 - 1
 _LONGEST: Final = 10_000
@@ -26,10 +26,10 @@ _WHOLE: Final = re.compile("-?[0-9]{1,18}")
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Kind:
-    """How one kind of value is read, where its type does not say it: ``Annotated[int, Kind(...)]``.
+    """A custom parser and schema for a field, used as ``Annotated[int, Kind(...)]``.
 
-    ``absent`` makes what stands where nothing is given. ``of_tenants`` marks what says whose work a request is about,
-    ``of_events`` what says of which event types.
+    ``absent`` computes a default from the caller. ``of_tenants`` and ``of_events`` declare that the parser enforces the
+    caller's tenant and event type restrictions.
     """
 
     schema: Mapping[str, Any]
@@ -41,31 +41,31 @@ class Kind:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Says:
-    """What a value means, and its bounds, as JSON Schema names them."""
+    """A field's description and JSON Schema constraints."""
 
     text: str
     bounds: Mapping[str, Any]
 
 
 def says(text: str, **bounds: int | str) -> Says:
-    """For an annotation: ``Annotated[int, says("How many", minimum=1, maximum=1000)]``."""
+    """Describe and constrain a field: ``Annotated[int, says("Page size.", minimum=1, maximum=1000)]``."""
     return Says(text, bounds)
 
 
 class Shape(NamedTuple):
-    """An annotation, compiled."""
+    """The parser and JSON Schema compiled from an annotation."""
 
     read: Read
     schema: dict[str, Any]
     null: bool = False
-    """Whether null may stand there, which the schema does not say."""
+    """Whether null is accepted. ``schema`` does not reflect this."""
     absent: Callable[[Any], Any] | None = None
     of_tenants: bool = False
     of_events: bool = False
 
     @property
     def nullable(self) -> dict[str, Any]:
-        """The schema, with null where it may stand."""
+        """The schema, including null if it is accepted."""
         if not self.null or not self.schema:
             return self.schema
         kind = self.schema.get("type")
@@ -75,7 +75,7 @@ class Shape(NamedTuple):
 
 
 class Fields(NamedTuple):
-    """A dataclass, compiled: what its fields are, and which must be given."""
+    """The parser, field shapes and required fields compiled from a dataclass."""
 
     read: Read
     shapes: Mapping[str, Shape]
@@ -83,23 +83,23 @@ class Fields(NamedTuple):
 
     @property
     def of_tenants(self) -> bool:
-        """Whether one of them says whose work it is about."""
+        """Whether any field enforces tenant restrictions."""
         return any(shape.of_tenants for shape in self.shapes.values())
 
     @property
     def of_events(self) -> bool:
-        """Whether one of them says of which event types it is."""
+        """Whether any field enforces event type restrictions."""
         return any(shape.of_events for shape in self.shapes.values())
 
 
 class Shapes:
-    """Compiles annotations. Dataclasses within others are schemas of their own, gathered in ``named``."""
+    """A compiler of request annotations. It collects the schemas of nested dataclasses in ``named``."""
 
     def __init__(self) -> None:
         self.named: dict[str, dict[str, Any]] = {}
 
     def of(self, hint: Any) -> Shape:
-        """What one annotation says. Raises TypeError for one that no request has."""
+        """Compile an annotation. Raises TypeError for an unsupported type."""
         origin, inside = get_origin(hint), get_args(hint)
         if origin is Annotated:
             return self._annotated(*inside)
@@ -117,7 +117,7 @@ class Shapes:
         return _SIMPLE[hint]
 
     def fields(self, kind: type[T]) -> Fields:
-        """A dataclass's fields, and how an object of JSON becomes one."""
+        """Compile a dataclass into a parser for JSON objects."""
         hints = get_type_hints(kind, include_extras=True)
         known = {
             each.name: _with_default(self.of(hints[each.name]), each.default)
@@ -167,7 +167,7 @@ class Shapes:
         return found._replace(schema=schema, read=_bounded(found.read, said.bounds) if said.bounds else found.read)
 
     def _array(self, hint: Any, length: int | None) -> Shape:
-        """A list, of one kind of items, and of a length if one is given."""
+        """Compile a homogeneous array, optionally of a fixed length."""
         inner = self.of(hint)
         bounds = {"maxItems": _MOST} if length is None else {"minItems": length, "maxItems": length}
 
@@ -187,7 +187,7 @@ class Shapes:
 
 
 def schema_of(shapes: Mapping[str, Shape], required: Sequence[str], text: str = "") -> dict[str, Any]:
-    """The JSON Schema of an object with these fields, and no others."""
+    """Build the JSON Schema of an object that allows only these fields."""
     said = {"description": text} if text else {}
     needs = {"required": list(required)} if required else {}
     properties = {name: shape.nullable for name, shape in shapes.items()}
@@ -195,7 +195,7 @@ def schema_of(shapes: Mapping[str, Shape], required: Sequence[str], text: str = 
 
 
 def from_query(shapes: Mapping[str, Shape], pairs: Sequence[tuple[str, str]]) -> dict[str, Any]:
-    """What an address gives, as JSON would: ``limit=5`` is a number. What is no number stays text, and is refused."""
+    """Convert query parameters to JSON types. A value that cannot be converted stays a string and fails validation."""
     found: dict[str, Any] = {}
     for name, text in pairs:
         kind = shapes[name].schema.get("type") if name in shapes else None
@@ -212,11 +212,11 @@ def from_query(shapes: Mapping[str, Shape], pairs: Sequence[tuple[str, str]]) ->
     return found
 
 
-# --- kinds of values ---------------------------------------------------------------------------------
+# Value parsers
 
 
 def one_of(words: Mapping[str, Any]) -> Shape:
-    """One of some words, and what each stands for."""
+    """Build a shape that accepts the keys of ``words`` and returns the corresponding values."""
 
     def read(value: Any, where: str, caller: Any) -> Any:
         if not isinstance(value, str) or value not in words:
@@ -227,7 +227,7 @@ def one_of(words: Mapping[str, Any]) -> Shape:
 
 
 def read_text(value: Any, where: str, caller: Any) -> str:
-    """Text of a bounded length. NUL is refused, which not every ledger keeps."""
+    """Parse a string of up to 10,000 characters. NUL is rejected because PostgreSQL cannot store it."""
     if not isinstance(value, str):
         raise InvalidInput(f"{where} must be text", param=where)
     if len(value) > _LONGEST or _NOT_TEXT.search(value):
@@ -279,7 +279,7 @@ _SIMPLE: Final[Mapping[Any, Shape]] = {
 
 
 def _with_default(found: Shape, default: Any) -> Shape:
-    """With what stands where nothing is given, where JSON has it."""
+    """Add a boolean, integer or string default to the shape's schema."""
     if not isinstance(default, bool | int | str) or "type" not in found.schema:
         return found
     return found._replace(schema={**found.schema, "default": default})

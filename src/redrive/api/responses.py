@@ -1,7 +1,7 @@
-"""What routes answer, as JSON, and its JSON Schema.
+"""Response serialization and JSON Schemas.
 
-Records print themselves as on the command line, without the numbers that count up over everybody's work: who may see
-one tenant's would learn from them how much others have.
+Records have the same JSON as in the CLI, except that ledger-wide sequence numbers are removed, because they would
+reveal other tenants' volume.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Listed(Generic[T]):
-    """Some of what was found. ``next`` is what the next page begins ``after``; null at the end."""
+    """A page of results. Pass ``next`` as ``after`` for the next page; it is None on the last page."""
 
     items: Sequence[T]
     next: str | None = None
@@ -33,14 +33,14 @@ class Listed(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class Tagged(Generic[T]):
-    """An answer whose state has a name, the ETag, for whoever changes it next."""
+    """A response value with an ETag for conditional updates."""
 
     value: T
     etag: str
 
 
 def told(value: Any) -> Any:
-    """An answer as JSON takes it."""
+    """Convert a view's return value to JSON-serializable data."""
     if value is None or type(value) in (str, int, bool):
         return value
     if isinstance(value, Record):
@@ -66,14 +66,14 @@ def _names(kind: type[DataclassInstance]) -> tuple[str, ...]:
 
 
 class Answers:
-    """Makes schemas of what routes return. Each record is one of its own, gathered in ``named``."""
+    """A builder of response schemas. It collects the schema of each record in ``named``."""
 
     def __init__(self) -> None:
         self.named: dict[str, dict[str, Any]] = {}
         self._names: dict[type, str] = {}
 
     def of(self, hint: Any, name: str = "") -> dict[str, Any]:
-        """The schema of an annotation, for a field called ``name``."""
+        """Return the schema for the annotation of a field called ``name``."""
         origin, inside = get_origin(hint), get_args(hint)
         if origin in (Union, types.UnionType):
             return {"anyOf": [self.of(part, name) for part in inside]}
@@ -99,7 +99,7 @@ class Answers:
         if kind not in self._names:
             called = self._names[kind] = schemas.CALLED.get(kind, kind.__name__.removesuffix("View"))
             assert called not in self.named, f"two records are called {called}"
-            self.named[called] = {}  # it may hold another of its kind
+            self.named[called] = {}  # placeholder for recursive records
             written = schemas.WRITTEN.get(kind)
             self.named[called] = self._fields(kind) if written is None else written(self._fields)
         return {"$ref": f"#/components/schemas/{self._names[kind]}"}

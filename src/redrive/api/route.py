@@ -46,40 +46,40 @@ class Row:
 
     @property
     def name(self) -> str:
-        """Its own, by which clients call it."""
+        """The OpenAPI operation ID."""
         return self.act.__name__
 
     @property
     def summary(self) -> str:
-        """What it does, in a sentence."""
+        """The first line of the view's docstring."""
         return (inspect.getdoc(self.act) or "").partition("\n")[0]
 
     @property
     def is_async(self) -> bool:
-        """Whether its function never blocks."""
+        """Whether the view is a coroutine function."""
         return inspect.iscoroutinefunction(self.act)
 
     @property
     def in_path(self) -> list[str]:
-        """The names of what its path gives."""
+        """The names of the path parameters."""
         return re.findall(r"{(\w+)}", self.path)
 
     @cached_property
     def of_tenants(self) -> bool:
-        """Whether it is open to who may see some tenants only."""
+        """Whether tenant-restricted callers may use the route."""
         return self._by_tenants or self.fields.of_tenants
 
     @cached_property
     def of_events(self) -> bool:
-        """Whether it is open to who may see some event types only."""
+        """Whether callers restricted to some event types may use the route."""
         return self._by_events or self.fields.of_events
 
     @cached_property
     def hints(self) -> Mapping[str, Any]:
-        """The annotations of its function."""
+        """The view's type annotations."""
         return get_type_hints(self.act)
 
     @cached_property
     def fields(self) -> Fields:
-        """What it is given."""
+        """The compiled request fields."""
         return Shapes().fields(self.hints["given"])

@@ -1,4 +1,4 @@
-"""The table of routes. The server, the OpenAPI file and the test of who may do what are made of it."""
+"""The route table, shared by the server, the OpenAPI document and the authorization tests."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from redrive.api.routes import dead_letters as letters
 from redrive.api.routes import deliveries, destinations, fleet, gates, redrives, schedules, work
 
 BELOW: Final = "/api/v1"
-"""Where all of them are."""
+"""Path prefix of all routes."""
 
 
 def routes() -> tuple[Row, ...]:
-    """All of them, by path."""
+    """Return all routes, grouped by resource."""
     rooms = (work, deliveries, letters, redrives, destinations, gates, schedules, fleet)
     return tuple(row for room in rooms for row in room.ROUTES)

@@ -1,4 +1,4 @@
-"""Schemas of what does not print itself field by field."""
+"""Schemas of responses whose JSON differs from their dataclass fields."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from redrive.webhooks.destinations import Destination
 from redrive.webhooks.probe import Tried
 
 Of = Callable[[Any], dict[str, Any]]
-"""The schema of an annotation."""
+"""Function that returns the schema of an annotation."""
 TEXT: Final = {"type": "string"}
 COUNT: Final = {"type": "integer"}
 TRUTH: Final = {"type": "boolean"}
@@ -27,9 +27,9 @@ MAYBE: Final = {"type": ["string", "null"]}
 DIGEST: Final = {"type": "string", "description": "Of what goes again, and what of that is in doubt"}
 
 CALLED: Final[Mapping[type, str]] = {Why: "RedriveReason", Due: "SweepDue"}
-"""Names of those that are called as another is."""
+"""Schema names for classes whose own names would collide."""
 HIDDEN: Final[Mapping[type, str]] = {DeadLetterView: "number", PauseView: "number"}
-"""Numbers that count up over everybody's work."""
+"""Ledger-wide sequence numbers, which responses omit."""
 DIFFERENT: Final[Mapping[type, Mapping[str, Any]]] = {
     RedriveView: {
         **dict.fromkeys(("number", "full_ns", "reached", "resumed_from")),
@@ -41,17 +41,17 @@ DIFFERENT: Final[Mapping[type, Mapping[str, Any]]] = {
     Survey: {"letters": None, "died": None, "digest": DIGEST, "selected": COUNT, "in_doubt": COUNT},
     **{kind: {name: None} for kind, name in HIDDEN.items()},
 }
-"""Where a record's JSON is not quite what its fields say. None: it has no such field."""
+"""Overrides of a record's properties. None removes the property."""
 
 
 def fields(properties: Mapping[str, Any], text: str = "") -> dict[str, Any]:
-    """An object that has all of these."""
+    """Build an object schema in which every property is required."""
     said = {"description": text} if text else {}
     return {"type": "object", **said, "properties": dict(properties), "required": list(properties)}
 
 
 def many(schema: Mapping[str, Any]) -> dict[str, Any]:
-    """A list of these."""
+    """Build an array schema with the given item schema."""
     return {"type": "array", "items": dict(schema)}
 
 
@@ -62,7 +62,7 @@ def _destination(of: Of) -> dict[str, Any]:
     state = {"origin": origin, "enabled": TRUTH, "disabled_why": MAYBE, **times, "receiver_duplicates": COUNT}
     settings = {name: shape.nullable for name, shape in shapes().items() if name != "url"}
     found = fields({**known, **state, **settings}, "A destination of webhooks.")
-    found["required"].remove("credential_scope")  # shown only where there is one
+    found["required"].remove("credential_scope")  # omitted when unset
     return found
 
 

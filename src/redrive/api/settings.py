@@ -1,4 +1,4 @@
-"""A destination's settings in requests: some of them, over those that it has."""
+"""Parsing and applying partial updates of a destination's settings."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _POLICY: Final = Shape(
 
 @cache
 def shapes() -> Mapping[str, Shape]:
-    """Each setting, as JSON has it."""
+    """Return the parser and schema of each destination setting."""
     hints = get_type_hints(DestinationSettings)
     known = {name: hint for name, hint in hints.items() if name in {each.name for each in fields(DestinationSettings)}}
     made = Shapes()
@@ -32,7 +32,7 @@ def shapes() -> Mapping[str, Shape]:
 
 
 def _plain(made: Shapes, hint: Any) -> Shape:
-    """With what is nested in it written out."""
+    """Compile an annotation with its nested schemas inlined."""
     shape = made.of(hint)
     named = {f"#/components/schemas/{name}": schema for name, schema in made.named.items()}
 
@@ -72,7 +72,7 @@ Settings = Annotated[
 
 
 def changed(actor: Actor, base: DestinationSettings, given: Mapping[str, Any]) -> DestinationSettings:
-    """``base`` with what is given over it. Raises :class:`Forbidden` for what takes an admin of all tenants."""
+    """Apply a partial update to ``base``. Raises :class:`Forbidden` if a change needs an unrestricted admin."""
     if given.get("url", "") is None:
         raise InvalidInput("a destination needs a url", param="settings.url")
     fresh = DestinationSettings("https://example.com/")

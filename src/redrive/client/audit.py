@@ -1,4 +1,4 @@
-"""The audit trail, to be looked at."""
+"""Read access to the audit log over the REST API."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from redrive.operations.audit_descriptions import Change
 
 
 class RemoteAudit:
-    """Methods block."""
+    """Blocking client for :class:`~redrive.operations.audit.Audit`, which documents the arguments."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     def list(self, filters: AuditFilter | None = None, *, after: str | None = None, limit: int = 50) -> Page[Change]:
-        """What was changed, newest first; ``Page.next`` is the cursor of the page after."""
+        """Return a page of audit entries, newest first. Pass ``Page.next`` as ``after`` for the next page."""
         chosen = filters or AuditFilter()
         words = {name: getattr(chosen, name) for name in ("actor", "action", "target", "text", "source")}
         page = self._http.get("/audit", after=after, limit=limit, **words, **times(chosen.since, chosen.until))

@@ -1,4 +1,4 @@
-"""``Client``: what an application does with its ledger, done over the API."""
+"""The REST API client's entry point."""
 
 from __future__ import annotations
 
@@ -32,11 +32,19 @@ _TIMES: Final = ("max_age", "base", "cap", "floor", "retry_after_cap")
 
 
 class Client:
-    """Calls are those of :class:`~redrive.Redrive`, and return and raise the same.
+    """A blocking, thread-safe REST API client that mirrors :class:`~redrive.Redrive`.
 
-    ``url`` is where the API's server is, without ``/api/v1``. Work of the tenant ``default`` is the token's own
-    tenant's, if the token is for one. Each exchange may take ``timeout_s`` seconds; what the server refuses for the
-    moment is tried again for ``patience_s``. Usable from any thread.
+    The token identifies the caller, so ``actor`` arguments are ignored. If the token is restricted to one tenant, the
+    tenant name ``default`` refers to that tenant.
+
+    Args:
+        url: Base URL of the server, without ``/api/v1``.
+        token: API token from ``redrive token create``.
+        timeout_s: Timeout of each socket operation, in seconds.
+        patience_s: Total seconds to keep retrying after temporary errors.
+
+    Raises:
+        ConfigError: The URL or the token is malformed.
     """
 
     def __init__(self, url: str, token: str, *, timeout_s: float = 30.0, patience_s: float = 30.0) -> None:
@@ -44,7 +52,7 @@ class Client:
         self.ledger = RemoteClock(self._http.where)
 
     def close(self) -> None:
-        """Close its connections. It can be used again afterwards."""
+        """Close idle connections. The client remains usable."""
         self._http.close()
 
     def __enter__(self) -> Self:
@@ -53,7 +61,7 @@ class Client:
     def __exit__(self, *exc: object) -> None:
         self.close()
 
-    # Work.
+    # Publishing and enqueuing
 
     def publish(
         self,
@@ -66,13 +74,28 @@ class Client:
         content_type: str = "application/json",
         occurred_at: datetime | None = None,
     ) -> Publication:
-        """Publish one event. A lost answer is asked for again: publishing twice is once."""
+        """Publish an event to the tenant's subscribed destinations.
+
+        Publishing is idempotent, so the request is retried if the response is lost.
+
+        Args:
+            event_type: Event type, such as ``order.paid``.
+            payload: JSON-serializable value, or a string or bytes to send unchanged.
+            event_id: Idempotency key, or ``UNIQUE`` to always create a new event.
+            tenant: Tenant that owns the event.
+            scope: Label for filtering deliveries within the tenant.
+            content_type: Media type of the payload.
+            occurred_at: Timezone-aware time of the event.
+
+        Raises:
+            Conflict: The event ID was already published with a different payload.
+        """
         from redrive.webhooks.publish import Event
 
         return self.publish_many([Event(event_type, payload, event_id, tenant, scope, content_type, occurred_at)])[0]
 
     def publish_many(self, events: Iterable[Event]) -> list[Publication]:
-        """Publish up to 500 events: all of them, or, on any error or conflict, none."""
+        """Publish up to 500 events atomically. After a validation error or conflict, none is published."""
         made = self._http.post("/events", {"events": [_event(one) for one in events]}, repeat=True)
         return [Publication(one["event"], one["created"], tuple(one["deliveries"])) for one in made["items"]]
 
@@ -91,21 +114,38 @@ class Client:
         policy: Policy | None = None,
         allow_unknown: bool = False,
     ) -> Job:
-        """Enqueue one job for a handler of the server's application; for another's with ``allow_unknown``."""
+        """Enqueue a job. The request is retried if the response is lost.
+
+        Args:
+            handler: Name of a handler in the server's application.
+            payload: JSON-serializable value passed to the handler.
+            key: Idempotency key, or ``UNIQUE`` to always create a new job.
+            tenant: Tenant that owns the job.
+            scope: Label for filtering deliveries within the tenant.
+            destination: Service that the job calls, used for rate limits and the circuit breaker.
+            delay: Time before the first attempt, as seconds, a timedelta or a string such as ``15m``.
+            at: Timezone-aware earliest time of the first attempt.
+            priority: Priority among the handler's jobs, from 0 (highest) to 3.
+            policy: Retry policy. Defaults to the handler's.
+            allow_unknown: Accept a handler that the server does not define. Requires ``policy``.
+
+        Raises:
+            Conflict: The key was already used with a different payload.
+        """
         spec = JobSpec(handler, payload, key, tenant, scope, destination, delay, at, priority, policy)
         return self.enqueue_many([spec], allow_unknown=allow_unknown)[0]
 
     def enqueue_many(self, specs: Iterable[JobSpec], *, allow_unknown: bool = False) -> list[Job]:
-        """Enqueue up to 500 jobs: all of them, or, on any error or conflict, none."""
+        """Enqueue up to 500 jobs atomically. For ``allow_unknown``, see :meth:`enqueue`."""
         body = {"jobs": [_job(one) for one in specs], "allow_unknown": allow_unknown}
         made = self._http.post("/jobs", body, repeat=True)
         return [Job(one["delivery"], one["created"]) for one in made["items"]]
 
-    # What operators use.
+    # Operator interfaces
 
     @property
     def operations(self) -> RemoteOperations:
-        """Deliveries and dead letters: search, show, timeline, cancel, count; pauses; what is due, and who works."""
+        """The interface for deliveries, dead letters, pauses, workers and ledger status."""
         from redrive.client.operations import RemoteOperations
 
         return RemoteOperations(self._http)
@@ -119,82 +159,82 @@ class Client:
 
     @property
     def plans(self) -> RemotePlans:
-        """Bringing dead deliveries back: what is to come back, frozen, and approved where that is needed."""
+        """The interface for previewing, creating and approving replay plans."""
         from redrive.client.recovery import RemotePlans
 
         return RemotePlans(self._http)
 
     @property
     def releases(self) -> RemoteReleases:
-        """Bringing dead deliveries back: releasing plans, halting, going on. The server's workers do it."""
+        """The interface for starting, halting and resuming replays."""
         from redrive.client.recovery import RemoteReleases
 
         return RemoteReleases(self._http)
 
     @property
     def letters(self) -> RemoteLetters:
-        """Dead letters that are not to come back as they are."""
+        """The interface for discarding and correcting dead letters."""
         from redrive.client.recovery import RemoteLetters
 
         return RemoteLetters(self._http)
 
     @property
     def limits(self) -> RemoteLimits:
-        """What gates permit: set, clear, list."""
+        """The interface for rate, concurrency and queue depth limits."""
         from redrive.client.gates import RemoteLimits
 
         return RemoteLimits(self._http)
 
     @property
     def schedules(self) -> RemoteSchedules:
-        """What runs at its times: list, history, runs that somebody asks for, pauses."""
+        """The interface for listing, running and pausing schedules."""
         from redrive.client.gates import RemoteSchedules
 
         return RemoteSchedules(self._http)
 
     @property
     def sweeps(self) -> RemoteSweeps:
-        """Cleanup by the server's retention policies: plan, run, report."""
+        """The interface for previewing, running and inspecting cleanup sweeps."""
         from redrive.client.sweeps import RemoteSweeps
 
         return RemoteSweeps(self._http)
 
     @property
     def insight(self) -> RemoteInsight:
-        """Why nothing happens, and what the fleet did lately."""
+        """The interface for explaining delays and reading worker statistics."""
         from redrive.client.insight import RemoteInsight
 
         return RemoteInsight(self._http)
 
     @property
     def history(self) -> RemoteHistory:
-        """Everything that happened to an event, a destination or a redrive."""
+        """The interface for timelines of events, destinations and replays."""
         from redrive.client.insight import RemoteHistory
 
         return RemoteHistory(self._http)
 
     def examine(self) -> Diagnosis:
-        """What never ends among the newest deliveries, and what gives it new attempts."""
+        """Check recent deliveries for retry loops and report their causes, like ``redrive doctor``."""
         from redrive.client.insight import examined
 
         return examined(self._http)
 
     @property
     def audit(self) -> RemoteAudit:
-        """Who changed what, why and from where."""
+        """The interface for searching the audit log."""
         from redrive.client.audit import RemoteAudit
 
         return RemoteAudit(self._http)
 
 
 class RemoteClock:
-    """In place of a ledger: the time, as this host has it."""
+    """A stand-in for ``Redrive.ledger`` that provides only the local time and the server's address."""
 
     def __init__(self, where: str) -> None:
         self.where = where
 
     def estimate(self) -> int:
-        """Now, in microseconds UTC."""
+        """Return this host's Unix time in microseconds."""
         return time.time_ns() // 1000
 
 
@@ -226,7 +266,7 @@ def _whose(one: Event | JobSpec) -> dict[str, Any]:
 
 
 def _key(key: Key | Unique) -> Any:
-    """As JSON has it. What has no identity gets one here, so that the request can be repeated."""
+    """Encode a key as JSON. ``UNIQUE`` becomes a random key, which makes the request safe to retry."""
     return write_key(secrets.token_bytes(16) if key is UNIQUE else key)
 
 

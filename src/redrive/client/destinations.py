@@ -1,4 +1,4 @@
-"""Destinations, as :class:`~redrive.webhooks.destinations.Destinations` has them."""
+"""Webhook destinations over the REST API."""
 
 from __future__ import annotations
 
@@ -21,21 +21,22 @@ if TYPE_CHECKING:
 
 
 class RemoteDestinations:
-    """Methods block. Of a URL only the origin is told: its path reads ``/...``, and stays as it is unless another URL
-    is given.
+    """Blocking client for :class:`~redrive.webhooks.destinations.Destinations`, which documents the arguments.
+
+    The API hides URL paths, so returned URLs end in ``/...``. Passing such a URL back keeps the stored URL.
     """
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     def list(self, *, tenant: str | None = None) -> list[Destination]:
-        """Every destination, of one tenant or of all."""
+        """List the destinations of ``tenant``, or of all tenants if it is None."""
         return [_destination(one) for one in self._http.pages("/destinations", tenant=tenant)]
 
     def get(self, name: str, *, tenant: str = "default") -> Destination:
-        """A destination by name or ``dst_`` ID. Raises :class:`NotFound`.
+        """Return a destination by name or ``dst_`` ID, or raise :class:`NotFound`.
 
-        Where all that the token shows is of one tenant, that one's is meant by ``default``.
+        If all destinations visible to the token belong to one tenant, ``default`` refers to that tenant.
         """
         if name.startswith("dst_"):
             return _destination(self._http.get(f"/destinations/{name}"))
@@ -73,7 +74,7 @@ class RemoteDestinations:
         actor: str = "",
         reason: str | None = None,
     ) -> Destination:
-        """Change the settings that differ from those that it has."""
+        """Update a destination, sending only the settings that differ from its current ones."""
         found = self.get(name, tenant=tenant)
         body = {"settings": _changes(found.settings, settings), "reason": reason}
         return _destination(self._http.post(f"/destinations/{found.destination_id}", body, method="PATCH"))
@@ -88,7 +89,10 @@ class RemoteDestinations:
         actor: str = "",
         reason: str | None = None,
     ) -> Destination:
-        """Sign with a new secret from now on, and with the old ones too for ``overlap_us``. The server reads it."""
+        """Add a signing secret, and keep signing with the old ones for ``overlap_us`` microseconds.
+
+        ``ref`` is an ``env:`` or ``file:`` reference that is resolved on the server.
+        """
         body = {"secret": ref, "overlap": f"{overlap_us}us", "reason": reason}
         return _destination(self._do(name, tenant, "rotate-secret", body))
 
@@ -101,7 +105,7 @@ class RemoteDestinations:
         actor: str = "",
         progress: Callable[[int], None] | None = None,
     ) -> int:
-        """Disable a destination and hold what waits for it; returns how many were held."""
+        """Disable a destination, hold its waiting deliveries, and return the number held."""
         return int(self._do(name, tenant, "disable", {"reason": reason})["deliveries"])
 
     def enable(
@@ -113,7 +117,7 @@ class RemoteDestinations:
         progress: Callable[[int], None] | None = None,
         reason: str | None = None,
     ) -> int:
-        """Enable a destination and release what was held for it; returns how many were released."""
+        """Enable a destination and return the number of deliveries that are no longer held."""
         return int(self._do(name, tenant, "enable", {"reason": reason})["deliveries"])
 
     def test(self, name: str, *, tenant: str = "default", actor: str = "", reason: str | None = None) -> Tried:
@@ -131,11 +135,11 @@ class RemoteDestinations:
         return Tried(seen, end, shown["duration_us"])
 
     def schemas(self) -> dict[str, Any]:
-        """Every event type's JSON Schema."""
+        """Return the payload JSON Schemas, by event type."""
         return {one["event_type"]: one["schema"] for one in self._http.pages("/schemas")}
 
     def set_schema(self, event_type: str, schema: object | None, *, actor: str = "", reason: str | None = None) -> None:
-        """Set the JSON Schema that payloads of an event type must satisfy before they leave; None removes it."""
+        """Set the JSON Schema against which an event type's payloads are validated before sending. None removes it."""
         if schema is None:
             self._http.post("/schemas/remove", {"event_type": event_type, "reason": reason})
             return
@@ -148,7 +152,7 @@ class RemoteDestinations:
 
 
 def _changes(old: DestinationSettings, new: DestinationSettings) -> dict[str, Any]:
-    """The settings that differ, as requests have them."""
+    """Return the changed settings in request format."""
     before, after = _told(old), _told(new)
     return {name: value for name, value in after.items() if value != before[name]}
 

@@ -1,4 +1,4 @@
-"""Limits and schedules, as :mod:`redrive.operations.limits` and :mod:`redrive.scheduling.schedules` have them."""
+"""Limits and schedules over the REST API."""
 
 from __future__ import annotations
 
@@ -20,28 +20,28 @@ from redrive.scheduling.schedules import OccurrenceView, ScheduleView
 
 
 class RemoteLimits:
-    """Methods block."""
+    """Blocking client for :class:`~redrive.operations.limits.Limits`, which documents the arguments."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     def list(self) -> list[GateView]:
-        """Every gate with something in force: a limit, a block, a pause, or a breaker that is not closed."""
+        """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed."""
         return [record(GateView, one) for one in self._http.pages("/limits")]
 
     def set(self, gate: Gate, *, reason: str | None = None, actor: str = "", **changes: Any) -> GateView:
-        """Change what a gate permits: the given limits, and no other. None takes one away."""
+        """Update the given limits of a scope and keep the others. A value of None removes that limit."""
         given = {name: _plain(value) for name, value in changes.items() if value is not None}
         without = [name for name, value in changes.items() if value is None]
         body = {"gate": gate_of(gate), "reason": reason, "without": without, **given}
         return record(GateView, self._http.post("/limits", body))
 
     def clear(self, gate: Gate, *, reason: str | None = None, actor: str = "") -> None:
-        """Take an operator's limits away."""
+        """Remove the limits set by an operator and restore the configured ones, if any."""
         self._http.post("/limits/clear", {"gate": gate_of(gate), "reason": reason})
 
     def unblock(self, gate: Gate, *, reason: str, actor: str = "") -> None:
-        """Let a gate go that answers have blocked, or whose breaker they have opened."""
+        """Lift a block caused by a destination's responses, and close its circuit breaker."""
         self._http.post("/limits/unblock", {"gate": gate_of(gate), "reason": reason})
 
 
@@ -50,51 +50,51 @@ def _plain(value: Any) -> Any:
 
 
 class RemoteSchedules:
-    """Methods block."""
+    """Blocking client for :class:`~redrive.scheduling.schedules.Schedules`, which documents the arguments."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     def list(self) -> Sequence[ScheduleView]:
-        """Every schedule, by name."""
+        """List all schedules, sorted by name."""
         return [record(ScheduleView, one) for one in self._http.pages("/schedules")]
 
     def timing(self, name: str) -> Timing:
-        """When a schedule is due. Raises :class:`NotFound`."""
+        """Return a schedule's cron expression or interval, or raise :class:`NotFound`."""
         for one in self.list():
             if one.name == name:
                 return read_timing(one.timing)
         raise NotFound(f"there is no schedule {name!r}", param="name")
 
     def next(self, name: str, count: int = 10) -> Sequence[int]:
-        """The coming due times, in microseconds UTC."""
+        """Return the next ``count`` due times, in Unix microseconds."""
         return list(islice(self.timing(name).after(time.time_ns() // 1000), count))
 
     def history(self, name: str, *, decision: str | None = None, limit: int = 100) -> Sequence[OccurrenceView]:
-        """What became of due times, the latest first."""
+        """List a schedule's due times and their outcomes, newest first."""
         found = self._http.get(f"/schedules/{name}/runs", decision=decision, limit=limit)
         return [record(OccurrenceView, one) for one in found["items"]]
 
     def run(
         self, name: str, at: datetime | None = None, *, reason: str | None = None, actor: str = ""
     ) -> OccurrenceView:
-        """Ask for one run; a worker starts it soon. For the same ``at`` it is the same run."""
+        """Request a run, which a worker starts shortly. Idempotent for a given due time ``at``."""
         body = {"at": None if at is None else at.isoformat(), "reason": reason}
         return record(OccurrenceView, self._http.post(f"/schedules/{name}/run", body, repeat=at is not None))
 
     def backfill(
         self, name: str, since: datetime, until: datetime, *, reason: str | None = None, actor: str = ""
     ) -> int:
-        """Ask for a run of each due time in between that has none; how many those are."""
+        """Request a run for each missed due time from ``since`` to ``until``, and return the count."""
         body = {"since": since.isoformat(), "until": until.isoformat(), "reason": reason}
         return int(self._http.post(f"/schedules/{name}/backfill", body)["requested"])
 
     def pause(self, name: str, *, reason: str, actor: str = "") -> ScheduleView:
-        """Let no due time run until somebody resumes."""
+        """Pause a schedule. Due times are skipped until it is resumed."""
         return record(ScheduleView, self._http.post(f"/schedules/{name}/pause", {"reason": reason}))
 
     def resume(self, name: str, *, reason: str | None = None, actor: str = "") -> ScheduleView:
-        """Let due times run again, from now on."""
+        """Resume a schedule from its next due time."""
         return record(ScheduleView, self._http.post(f"/schedules/{name}/resume", {"reason": reason}))
 
     def remove(self, name: str, *, reason: str, actor: str = "") -> ScheduleView:

@@ -37,7 +37,7 @@ _BY_STATUS: Final[Mapping[int, type[RedriveError]]] = {
     429: errors.TooMuchWaiting,
     503: errors.LedgerUnavailable,
 }
-"""For codes that only the API has."""
+"""Fallback exceptions for error codes that ``redrive.errors`` does not define."""
 
 
 class Http:
@@ -57,12 +57,12 @@ class Http:
         self._patience_s = patience_s
 
     def get(self, path: str, **query: Any) -> Any:
-        """What a GET answers. What is None is left out."""
+        """Send a GET request and return the decoded body. Query values of None are omitted."""
         given = urlencode([(name, text) for name, value in query.items() for text in _texts(value)])
         return self._ask("GET", quote(path) + (f"?{given}" if given else ""), None, repeat=True)
 
     def pages(self, path: str, **query: Any) -> Iterator[Any]:
-        """Every item of a list, page by page."""
+        """Yield every item of a paginated list."""
         after = None
         while True:
             page = self.get(path, after=after, limit=1000, **query)
@@ -72,7 +72,7 @@ class Http:
                 return
 
     def post(self, path: str, body: Mapping[str, Any], *, repeat: bool = False, method: str = "POST") -> Any:
-        """What a POST answers. With ``repeat`` it is sent again when its answer was lost: doing it twice is once."""
+        """Send a JSON request and return the decoded body. ``repeat`` marks it as idempotent and safe to retry."""
         given = {name: value for name, value in body.items() if value is not None}
         return self._ask(method, quote(path), canonical_json(given), repeat=repeat)
 

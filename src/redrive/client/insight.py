@@ -1,4 +1,4 @@
-"""Why nothing happens, what the fleet did, what never ends, and what happened: as the ledger is asked."""
+"""Diagnostics, statistics and timelines over the REST API."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from redrive.ledger.stats.load import WINDOW_US
 
 
 class RemoteInsight:
-    """As :class:`redrive.insight.why.Insight`. Methods block."""
+    """Blocking client for :class:`~redrive.insight.why.Insight`, which documents the arguments."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
@@ -35,40 +35,40 @@ class RemoteInsight:
         handler: str | None = None,
         credential: str | None = None,
     ) -> Because:
-        """Why nothing is happening to a target: a ``dlv_...`` ID, a destination's name or ID, or a tenant."""
+        """Explain why a target is not progressing. ``target`` is a delivery ID, a destination or a tenant."""
         named = {"destination": destination, "tenant": tenant, "handler": handler, "credential": credential}
         return record(Because, self._http.get("/why", target=target, **named))
 
     def closed(self, found: Sequence[GateView], now: int) -> list[str]:
-        """Why each of these gates is closed, by its blocks and its breaker."""
+        """Describe each scope's block or open circuit breaker. The text is empty if it has neither."""
         told = {(one["kind"], one["name"]): one["text"] for one in self._http.get("/limits/closed")["items"]}
         return [told.get((view.kind, view.name), "") for view in found]
 
     def figures(self, window_us: int = WINDOW_US) -> Figures:
-        """What the fleet did in the last ``window_us`` microseconds: 1 minute to 6 hours, in whole minutes."""
+        """Return worker statistics for the last ``window_us`` microseconds (1 minute to 6 hours, in whole minutes)."""
         return record(Figures, self._http.get("/figures", window=f"{window_us}us"))
 
 
 class RemoteHistory:
-    """As :class:`redrive.operations.history.History`. Methods block."""
+    """Blocking client for :class:`~redrive.operations.history.History`, which documents the arguments."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     def event(self, event_id: str) -> Sequence[TimelineEntry]:
-        """Everything that happened to an event's deliveries."""
+        """Return the combined timeline of an event's deliveries."""
         return self._of(event_id)
 
     def destination(self, destination_id: str, *, actor: str = "") -> Sequence[TimelineEntry]:
-        """What was decided about a destination, what its answers did to it, and what died on the way to it."""
+        """Return a destination's timeline of configuration changes, throttling and dead letters."""
         return self._of(destination_id)
 
     def deaths(self, destination_id: str) -> Sequence[TimelineEntry]:
-        """Nothing: :meth:`destination` has told it."""
+        """Return no entries, because :meth:`destination` already includes dead letters."""
         return ()
 
     def redrive(self, redrive_id: str) -> Sequence[TimelineEntry]:
-        """A redrive's plan, approval, release and halts, and how its deliveries ended."""
+        """Return a replay's timeline: planning, approval, start, halts and delivery outcomes."""
         return self._of(redrive_id)
 
     def _of(self, subject: str) -> Sequence[TimelineEntry]:
@@ -76,9 +76,7 @@ class RemoteHistory:
 
 
 def examined(http: Http) -> Diagnosis:
-    """What the doctor found on the ledger. Of budgets it tells when they were opened and how many attempts they had,
-    and not each attempt.
-    """
+    """Fetch the doctor's diagnosis. Its retry budgets have start times and counts, but no individual attempts."""
     shown = http.get("/doctor")
     return Diagnosis(
         entries=shown["entries"],

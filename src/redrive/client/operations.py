@@ -1,4 +1,4 @@
-"""Deliveries, dead letters and pauses, as :class:`~redrive.operations.operator_api.Operations` has them."""
+"""Deliveries, dead letters and pauses over the REST API."""
 
 from __future__ import annotations
 
@@ -38,12 +38,12 @@ _SHARED = ("tenant", "scope", "destination", "handler", "event_type", "category"
 
 
 def times(since: int | None, until: int | None) -> dict[str, str | None]:
-    """Bounds of time, as requests have them."""
+    """Convert a time range in Unix microseconds to request parameters."""
     return {name: None if at is None else iso(at) for name, at in (("since", since), ("until", until))}
 
 
 def dead_query(filters: DeadFilter) -> dict[str, Any]:
-    """Which dead letters."""
+    """Convert a dead letter filter to request parameters."""
     shared = {name: getattr(filters, name) for name in _SHARED}
     more = {name: getattr(filters, name) for name in ("cause", "status", "generation")}
     if isinstance(filters.destination, Explicit):
@@ -54,12 +54,12 @@ def dead_query(filters: DeadFilter) -> dict[str, Any]:
 
 
 def _none(filters: DeadFilter) -> bool:
-    """Whether they are of no delivery at all. An address cannot say that: an empty list is left out of it."""
+    """Return whether the filter has an empty ID list, which a query string cannot express."""
     return filters.deliveries is not None and not filters.deliveries
 
 
 class RemoteOperations:
-    """Methods block."""
+    """Blocking client for :class:`~redrive.operations.operator_api.Operations`, which documents the arguments."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
@@ -67,7 +67,7 @@ class RemoteOperations:
     def search(
         self, filters: DeliveryFilter | None = None, *, after: str | None = None, limit: int = PAGE
     ) -> Page[DeliveryView]:
-        """Deliveries, newest first; ``Page.next`` is the cursor of the page after."""
+        """Return a page of deliveries, newest first. Pass ``Page.next`` as ``after`` for the next page."""
         chosen = filters or DeliveryFilter()
         query = {
             **{name: getattr(chosen, name) for name in _SHARED},
@@ -81,30 +81,30 @@ class RemoteOperations:
         return Page([record(DeliveryView, one) for one in page["items"]], page["next"])
 
     def show(self, delivery_id: str) -> DeliveryView:
-        """One delivery as it stands."""
+        """Return a delivery's current state."""
         return record(DeliveryView, self._http.get(f"/deliveries/{delivery_id}"))
 
     def attempts(self, delivery_id: str) -> Sequence[AttemptView]:
-        """Every attempt of a delivery that has ended, in order."""
+        """Return a delivery's completed attempts, oldest first."""
         return [record(AttemptView, one) for one in self._http.get(f"/deliveries/{delivery_id}/attempts")["items"]]
 
     def timeline(self, delivery_id: str) -> Sequence[TimelineEntry]:
-        """Everything the ledger knows about one delivery, in order of time."""
+        """Return a delivery's full history, oldest first."""
         return [record(TimelineEntry, one) for one in self._http.get(f"/deliveries/{delivery_id}/timeline")["items"]]
 
     def payload(self, delivery_id: str) -> tuple[str, bytes]:
-        """Content type and bytes of a delivery's payload."""
+        """Return a delivery's payload as (content type, bytes)."""
         found = self._http.get(f"/deliveries/{delivery_id}/payload")
         return found["content_type"], base64.b64decode(found["payload_base64"])
 
     def cancel(self, delivery_id: str, *, reason: str, actor: str = "") -> bool:
-        """Cancel a delivery. False: it is being attempted; the request is recorded."""
+        """Cancel a delivery. Return False if cancellation is pending because an attempt is running."""
         return bool(self._http.post(f"/deliveries/{delivery_id}/cancel", {"reason": reason})["cancelled"])
 
     def dead(
         self, filters: DeadFilter | None = None, *, after: str | None = None, limit: int = PAGE
     ) -> Page[DeadLetterView]:
-        """Dead letters, newest first."""
+        """Return a page of dead letters, newest first."""
         chosen = filters or DeadFilter()
         if _none(chosen):
             return Page([], None)
@@ -113,14 +113,14 @@ class RemoteOperations:
         return Page([record(DeadLetterView, one) for one in page["items"]], page["next"])
 
     def dead_counts(self, filters: DeadFilter | None = None) -> Sequence[DeadCount]:
-        """Open dead letters counted by destination x cause x category."""
+        """Count open dead letters by destination, cause and category."""
         if filters is not None and _none(filters):
             return []
         found = self._http.get("/dead-letters/counts", **dead_query(filters or DeadFilter()))
         return [record(DeadCount, one) for one in found["items"]]
 
     def status(self) -> StatusView:
-        """What the ledger holds, what is due, and what is in the way."""
+        """Return a summary of the ledger: delivery counts, due work and anything that blocks it."""
         found = record(StatusView, self._http.get("/status"))
         overloads, closed = (
             (record(Load, one) for one in found.overloads),
@@ -129,71 +129,71 @@ class RemoteOperations:
         return replace(found, overloads=tuple(overloads), closed=tuple(closed))
 
     def due(self) -> DueView:
-        """What is due now and when there is more to do."""
+        """Return the amount of due work and the next due time."""
         return record(DueView, self._http.get("/status/due"))
 
     def retention(self) -> RetentionView:
-        """How far retention has come."""
+        """Return the progress of ledger retention."""
         return record(RetentionView, self._http.get("/retention")["progress"])
 
     def envelopes(self) -> Envelopes:
-        """Which decoders live deliveries need."""
+        """Return the payload versions that unfinished deliveries use and that workers support."""
         return record(Envelopes, self._http.get("/envelopes"))
 
     def workers(self) -> Sequence[ListedWorker]:
-        """The workers that have not said that they stopped, newest first."""
+        """List workers that have not shut down, newest first."""
         return [record(ListedWorker, one) for one in self._http.pages("/workers")]
 
     def destination_names(self) -> dict[str, str]:
-        """``dst_`` IDs to names, for people."""
+        """Map destination IDs to names."""
         return {one: name for one, (_, name) in self.naming.destinations().items()}
 
     @property
     def naming(self) -> RemoteNaming:
-        """What operators call gates."""
+        """The interface for resolving scope names."""
         return RemoteNaming(self._http)
 
     @property
     def pausing(self) -> RemotePausing:
-        """Pauses, and holds of single deliveries."""
+        """The interface for pausing scopes and holding individual deliveries."""
         return RemotePausing(self._http)
 
-    # What the command line asks before it accepts work: the API says it in its answer.
+    # The CLI uses these lookups when it enqueues. Over the API, it relies on the enqueue response instead.
 
     def flagged(self, delivery_ids: Iterable[str]) -> list[str]:
-        """Not told over the API."""
+        """Return an empty list. The API does not report exceeded queue depth limits."""
         return []
 
     def look_alike(self, key: Key, identities: Callable[[Key], bytes], *, event: bool = False) -> Key | None:
-        """Not told over the API."""
+        """Return None. The API cannot search for similar keys."""
         return None
 
     def event_payload(self, tenant: str, key: Key) -> tuple[str, bytes] | None:
-        """Not told over the API."""
+        """Return None. The API cannot look up a payload by event key."""
         return None
 
 
 class RemoteNaming:
-    """The server knows what names mean."""
+    """Scope name lookups over the REST API. The server resolves most names itself."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     def destinations(self) -> dict[str, tuple[str, str]]:
-        """``dst_`` IDs to tenant and name."""
+        """Map destination IDs to (tenant, name)."""
         found = self._http.pages("/destinations")
         return {one["destination_id"]: (one["tenant"], one["name"]) for one in found}
 
     def unknown(self, filters: DeadFilter | DeliveryFilter) -> NotFound | None:
-        """Not told over the API, but where something is to be brought back or closed."""
+        """Return None. The API reports unknown names only for replays and discards."""
         return None
 
     def labels(self) -> dict[str, str]:
-        """Names of destination gates, for people."""
+        """Map destination IDs to display names."""
         return {one: name for one, (_, name) in self.destinations().items()}
 
     def meant(self, gate: Gate, *, tenant: str | None = None, as_is: bool = False) -> Meant:
-        """The gate itself; with ``tenant`` that tenant's destination of the name."""
+        """Resolve a destination name within ``tenant``. Any other scope is returned unchanged."""
         if gate.kind is GateKind.DESTINATION and tenant is not None:
             known = self.destinations()
             mine = [one for one, whose in known.items() if whose == (tenant, gate.name) or one == gate.name]
@@ -204,13 +204,13 @@ class RemoteNaming:
 
 
 class RemotePausing:
-    """Methods block."""
+    """Blocking client for :class:`~redrive.operations.pausing.Pausing`, which documents the arguments."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     def board(self) -> Board:
-        """The pauses in force. Those of credential scopes stand over no delivery here."""
+        """Return the active pauses. Credential scope pauses are listed but cannot be matched to deliveries."""
         return Board(tuple(record(PauseView, one) for one in self._http.pages("/pauses")))
 
     def pause(
@@ -223,7 +223,7 @@ class RemotePausing:
         stop_age: bool = False,
         replace: bool = False,
     ) -> PauseView:
-        """Let nothing start at ``gate`` any more, in the whole fleet, from when this returns."""
+        """Pause a scope, so that no worker starts an attempt in it after this call returns."""
         how = {"lasts": None if for_us is None else f"{for_us}us", "age": "stop" if stop_age else "run"}
         body = {"gate": gate_of(gate), "reason": reason, "replace": replace, **how}
         return record(PauseView, self._http.post("/pauses", body))
@@ -231,26 +231,26 @@ class RemotePausing:
     def resume(
         self, gate: Gate, *, reason: str, actor: str = "", progress: Callable[[int], None] | None = None
     ) -> PauseView:
-        """End the pause at ``gate``."""
+        """End a scope's pause."""
         return record(PauseView, self._http.post("/pauses/resume", {"gate": gate_of(gate), "reason": reason}))
 
     def in_doubt(self, gate: Gate, *, actor: str = "", paused: bool = False) -> Count | None:
-        """How many of those that wait behind ``gate`` may have taken effect already. None: that is not known.
+        """Count a scope's waiting deliveries that may already have taken effect. Return None if unknown.
 
-        With ``paused`` it raises :class:`~redrive.errors.NotFound` where no pause is in force.
+        With ``paused``, raise :class:`~redrive.errors.NotFound` unless the scope is paused.
         """
         found = self._http.post("/pauses/in-doubt", {"gate": gate_of(gate), "paused": paused}, repeat=True)
         return None if found["count"] is None else Count(found["count"], found["more"])
 
     def hold(self, delivery_id: str, *, reason: str, actor: str = "", wait_s: float = 0.0) -> None:
-        """Hold one delivery that waits. The end of an attempt is not waited for."""
+        """Hold a waiting delivery. ``wait_s`` is ignored, so this fails if an attempt is running."""
         self._http.post(f"/deliveries/{delivery_id}/hold", {"reason": reason})
 
     def release(self, delivery_id: str, *, reason: str, actor: str = "") -> bool:
-        """End the hold of one delivery. False: it is held on, since its destination is disabled."""
+        """Remove a delivery's hold. Return False if it stays held because its destination is disabled."""
         return self._http.post(f"/deliveries/{delivery_id}/release", {"reason": reason})["hold"] is None
 
 
 def gate_of(gate: Gate) -> dict[str, str]:
-    """A gate, as requests name it."""
+    """Convert a scope to request format."""
     return {"kind": gate.kind.label, **({"name": gate.name} if gate.name else {})}

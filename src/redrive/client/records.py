@@ -1,4 +1,4 @@
-"""Records from the JSON that :meth:`~redrive.ledger.records.Record.as_dict` made of them."""
+"""Decoding of API responses into records, the inverse of :meth:`~redrive.ledger.records.Record.as_dict`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 def record(kind: Callable[..., T], shown: Mapping[str, Any]) -> T:
-    """One record. Numbers that the API does not tell are 0."""
+    """Decode one record. Required fields that the API omits are set to 0."""
     given = {}
     for name, hint, needed in _fields(kind):
         if name in shown:

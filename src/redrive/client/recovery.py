@@ -1,4 +1,4 @@
-"""Plans, releases and dead letters, as :mod:`redrive.recovery` has them."""
+"""Replaying, discarding and correcting dead letters over the REST API."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def _wanted(selection: Selection) -> dict[str, Any]:
 
 
 class _Redrives:
-    """Methods block. Who decides something is whoever the token is for."""
+    """Shared request logic for replay actions."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
@@ -42,10 +42,10 @@ class _Redrives:
 
 
 class RemotePlans(_Redrives):
-    """Bringing dead deliveries back: what is to come back, frozen, and approved where that is needed."""
+    """Blocking client for :class:`~redrive.recovery.plans.Plans`, which documents the arguments."""
 
     def look(self, selection: Selection, *, actor: str = "") -> Survey:
-        """What a plan of these dead letters would bring back, and what not. Changes nothing."""
+        """Preview which dead letters a replay would include and exclude, without changing anything."""
         shown = self._http.post("/redrives/preview", _wanted(selection), repeat=True)
         return record(Survey, {**shown, "letters": [(0, 0, False)] * shown["selected"]})
 
@@ -60,9 +60,10 @@ class RemotePlans(_Redrives):
         start: bool = False,
         attended: bool = False,
     ) -> RedriveView:
-        """Freeze a selection as a plan. Nothing goes out yet, but with ``start``, where nobody has to approve it.
+        """Save a selection as a replay plan. With ``start``, also start it unless it needs approval.
 
-        Raises :class:`~redrive.errors.Conflict` if it is no longer what was ``seen``.
+        Raises:
+            Conflict: The selection has changed since the preview passed as ``seen``.
         """
         how = pacing or Pacing()
         pace = {"rate": str(how.rate), "canary": how.canary, "halt_percent": how.halt_percent, "attempts": how.attempts}
@@ -70,79 +71,79 @@ class RemotePlans(_Redrives):
         return record(RedriveView, self._http.post("/redrives", {**_wanted(selection), **pace, **said}))
 
     def rules(self) -> RecoveryRules:
-        """Which plans a second person has to approve. Of the other rules nothing is told."""
+        """Return the approval threshold. The result's other fields are defaults, not the server's values."""
         return RecoveryRules(approve_over=self._http.get("/redrives/rules")["approve_over"])
 
     def approve_over(self, most: int | None, *, reason: str, actor: str = "") -> None:
-        """Have another person approve plans of more than ``most`` deliveries; None: no plan has to be approved."""
+        """Require a second person's approval for plans with more than ``most`` deliveries. None disables approvals."""
         self._http.post("/redrives/rules", {"approve_over": "never" if most is None else str(most), "reason": reason})
 
     def list(self, *, limit: int = 50, actor: str = "") -> Sequence[RedriveView]:
-        """Redrives, newest first."""
+        """List replays, newest first."""
         return [record(RedriveView, one) for one in self._http.get("/redrives", limit=limit)["items"]]
 
     def show(self, redrive_id: str, *, actor: str = "") -> RedriveView:
-        """One redrive as it stands."""
+        """Return a replay's current state."""
         return record(RedriveView, self._http.get(f"/redrives/{redrive_id}"))
 
     def items(
         self, redrive_id: str, *, actor: str = "", after: str | None = None, limit: int = 50
     ) -> tuple[Sequence[Item], str | None]:
-        """What became of each delivery, the oldest first; and the cursor to give as ``after`` for more."""
+        """Return a page of a replay's deliveries, oldest first, and the next page's cursor."""
         page = self._http.get(f"/redrives/{redrive_id}/items", after=after, limit=limit)
         return [record(Item, one) for one in page["items"]], page["next"]
 
     def diff(self, redrive_id: str, *, actor: str = "") -> Difference:
-        """What has changed since it was frozen."""
+        """Compare a plan with the current dead letters."""
         return record(Difference, self._http.get(f"/redrives/{redrive_id}/changes"))
 
     def approve(self, redrive_id: str, *, reason: str, actor: str = "", digest: str | None = None) -> RedriveView:
-        """Approve a plan that somebody else has made."""
+        """Approve another user's plan."""
         return self._decide(redrive_id, "approve", reason=reason, digest=digest)
 
     def reject(self, redrive_id: str, *, reason: str, actor: str = "") -> RedriveView:
-        """Refuse a plan: its dead letters stay as they are."""
+        """Reject a plan. Its dead letters stay open."""
         return self._decide(redrive_id, "reject", reason=reason)
 
 
 class RemoteReleases(_Redrives):
-    """Releasing plans, halting, going on. The server's workers release."""
+    """Blocking client for :class:`~redrive.recovery.releases.Releases`, which documents the arguments."""
 
     def start(self, redrive_id: str, *, actor: str = "", attended: bool = False) -> RedriveView:
-        """Begin to release a plan. What failed again goes once more only after a change, or if it is ``attended``."""
+        """Start a replay. Deliveries that failed in an earlier replay need evidence of a fix, unless ``attended``."""
         return self._decide(redrive_id, "start", attended=attended)
 
     def halt(self, redrive_id: str, *, reason: str, actor: str = "") -> RedriveView:
-        """Release nothing more, from when this returns."""
+        """Halt a replay. Deliveries already attempted continue, including their retries."""
         return self._decide(redrive_id, "halt", reason=reason)
 
     def halt_all(self, *, reason: str, actor: str = "") -> list[str]:
-        """Halt every release; returns their IDs."""
+        """Halt every running replay that the token may access, and return their IDs."""
         return list(self._http.post("/redrives/halt", {"reason": reason})["halted"])
 
     def resume(
         self, redrive_id: str, *, reason: str, actor: str = "", rate: Rate | None = None, attended: bool = False
     ) -> RedriveView:
-        """Go on with a halted release, at another ``rate`` if one is given; otherwise as :meth:`start`."""
+        """Resume a halted replay, optionally at a new ``rate``. For ``attended``, see :meth:`start`."""
         pace = None if rate is None else str(rate)
         return self._decide(redrive_id, "resume", reason=reason, rate=pace, attended=attended)
 
     def set_rate(self, redrive_id: str, rate: Rate, *, reason: str, actor: str = "") -> RedriveView:
-        """Go slower, or faster again: never faster than was planned."""
+        """Change a replay's rate, up to the planned rate."""
         return self._decide(redrive_id, "rate", reason=reason, rate=str(rate))
 
     def end(self, redrive_id: str, *, reason: str, actor: str = "") -> RedriveView:
-        """End it here: what has not gone out stays dead."""
+        """End a replay permanently. Deliveries not yet attempted stay dead letters."""
         return self._decide(redrive_id, "end", reason=reason)
 
     def reasons(self, redrive_id: str) -> Sequence[Reason]:
-        """What failed again and what was skipped, by why."""
+        """Count a replay's failed and skipped deliveries by reason."""
         return [record(Reason, one) for one in self._http.get(f"/redrives/{redrive_id}/reasons")["items"]]
 
     def watch(
         self, redrive_id: str, *, stop: threading.Event, wait_s: float, seen: Callable[[RedriveView], None]
     ) -> RedriveView:
-        """Look on until it is over or halted, ``stop`` is set, or nothing has moved for ``wait_s`` seconds."""
+        """Poll a replay until it finishes or halts, ``stop`` is set, or it stalls for ``wait_s`` seconds."""
         end, before = time.monotonic() + wait_s, None
         while True:
             view = record(RedriveView, self._http.get(f"/redrives/{redrive_id}"))
@@ -155,20 +156,20 @@ class RemoteReleases(_Redrives):
 
 
 class RemoteLetters:
-    """Closing dead letters that are not to come back."""
+    """Blocking client for :class:`~redrive.recovery.dead_letters.Letters`, which documents the arguments."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     def look(self, selection: Selection, *, actor: str = "") -> Seen:
-        """The dead letters that a selection names now."""
+        """Preview a discard without changing anything."""
         found = self._http.post("/dead-letters/discard/preview", _chosen(selection), repeat=True)
         return Seen(found["count"], found["digest"])
 
     def correct(
         self, delivery_id: str, payload: Any, *, reason: str, actor: str = "", doubts_settled: bool = False
     ) -> str:
-        """Do a dead delivery's work with another payload, and close its dead letter; the new delivery's ID."""
+        """Close a dead letter, enqueue a delivery with a corrected payload, and return the new delivery's ID."""
         carried = {"payload": payload}
         if isinstance(payload, str | bytes):
             body = payload.encode() if isinstance(payload, str) else payload
@@ -185,9 +186,10 @@ class RemoteLetters:
         applied: bool = False,
         seen: Seen | None = None,
     ) -> int:
-        """Close dead letters for good, and say how many.
+        """Close dead letters permanently and return the number closed.
 
-        Raises :class:`~redrive.errors.Conflict` if they are no longer those that were ``seen``.
+        Raises:
+            Conflict: The selection has changed since the preview passed as ``seen``.
         """
         digest = None if seen is None else seen.digest
         body = {**_chosen(selection), "reason": reason, "applied": applied, "digest": digest}

@@ -1,1 +1,1 @@
-"""The functions that answer, a file for each thing that they are about."""
+"""API views, with one module per resource."""

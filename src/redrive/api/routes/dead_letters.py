@@ -1,4 +1,4 @@
-"""Dead letters: what was given up on, and why; and closing those that are not to come back as they are."""
+"""Routes for listing, discarding and correcting dead letters."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from redrive.recovery.preview import Selection
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadOnes(Which):
-    """Which dead letters."""
+    """Filters for dead letters."""
 
     cause: Annotated[Cause | None, says("Why it was given up on")] = None
     status: Annotated[int | None, says("Last answered with this: 404", minimum=0, maximum=999)] = None
@@ -32,7 +32,7 @@ class DeadOnes(Which):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadWanted(DeadOnes):
-    """Which dead letters, and which page of them."""
+    """Filters and pagination for listing dead letters."""
 
     state: DeadLetterState = DeadLetterState.OPEN
     after: Annotated[str | None, says("What the page before gave as next")] = None
@@ -40,7 +40,7 @@ class DeadWanted(DeadOnes):
 
 
 def dead_filter(caller: Caller, given: DeadOnes, state: DeadLetterState = DeadLetterState.OPEN) -> DeadFilter:
-    """The filter that a request describes."""
+    """Build a dead letter filter from request parameters."""
     cause = None if given.cause is None else given.cause.value
     return DeadFilter(
         **common(caller, given),
@@ -67,7 +67,7 @@ def count_dead_letters(caller: Caller, given: DeadOnes) -> Listed[DeadCount]:
 def selection(
     caller: Caller, given: DeadOnes, *, doubts_settled: bool = False, generations: int = MAX_GENERATIONS
 ) -> Selection:
-    """What is chosen. Raises :class:`InvalidInput` where nothing is said: there is no "all"."""
+    """Build a selection. Raises :class:`InvalidInput` without IDs or a filter, so that none selects everything."""
     said = [name for name in CHOOSING if getattr(given, name) is not None and (name != "tenant" or caller.names_tenant)]
     if given.deliveries:
         if said not in ([], ["tenant"]):
@@ -80,21 +80,21 @@ def selection(
 
 @dataclass(frozen=True, slots=True)
 class Chosen:
-    """How many dead letters are meant, and the digest that tells them from others."""
+    """A preview of the dead letters that a discard would close."""
 
     count: int
     digest: str
 
 
 def preview_discard(caller: Caller, given: DeadOnes) -> Chosen:
-    """Show how many dead letters would be closed. Changes nothing."""
+    """Count the dead letters that a discard would close, without changing anything."""
     seen = caller.app.letters.look(selection(caller, given), actor=caller.actor)
     return Chosen(seen.count, seen.digest)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Discard(DeadOnes):
-    """Dead letters to close, and why."""
+    """A request to discard dead letters."""
 
     reason: Reason
     applied: Annotated[bool, says("Whoever receives them has confirmed that the effect is there")] = False
@@ -103,13 +103,13 @@ class Discard(DeadOnes):
 
 @dataclass(frozen=True, slots=True)
 class Closed:
-    """How many were closed."""
+    """The result of discarding dead letters."""
 
     closed: int
 
 
 def discard_dead_letters(caller: Caller, given: Discard) -> Closed:
-    """Close dead letters for good: nothing brings their deliveries back. Their evidence stays."""
+    """Close dead letters permanently, so that they cannot be replayed. Their history is kept."""
     chosen = selection(caller, given)
     letters = caller.app.letters
     seen = letters.look(chosen, actor=caller.actor)
@@ -121,7 +121,7 @@ def discard_dead_letters(caller: Caller, given: Discard) -> Closed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Correction:
-    """A dead delivery, and the payload that it should have had."""
+    """A request to correct a dead letter's payload."""
 
     delivery: DeliveryId
     payload: Any = None
@@ -132,13 +132,13 @@ class Correction:
 
 @dataclass(frozen=True, slots=True)
 class Corrected:
-    """The new delivery."""
+    """The result of correcting a dead letter."""
 
     delivery: str
 
 
 def correct_delivery(caller: Caller, given: Correction) -> Corrected:
-    """Do a dead delivery's work with another payload, as new work under a new ID, and close its dead letter."""
+    """Close a dead letter and enqueue a new delivery, with a new ID and a corrected payload."""
     made = caller.app.letters.correct(
         given.delivery,
         given.payload if given.payload_base64 is None else decoded(given.payload_base64),

@@ -1,4 +1,4 @@
-"""Deliveries: finding them, one's whole history, and cancelling, holding or releasing one."""
+"""Routes for searching, inspecting, cancelling and holding deliveries."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ State = Annotated[Disposition, Kind(_STATE.schema, _STATE.read)]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Wanted(Which):
-    """Which deliveries."""
+    """Filters and pagination for listing deliveries."""
 
     state: Annotated[tuple[State, ...], says("Standing here; repeatable")] = ()
     held: Annotated[bool | None, says("Held, for a disabled destination or by somebody")] = None
@@ -48,43 +48,43 @@ def list_deliveries(caller: Caller, given: Wanted) -> Listed[DeliveryView]:
 
 @dataclass(frozen=True, slots=True)
 class OneDelivery:
-    """A delivery."""
+    """A request that identifies a delivery."""
 
     delivery: DeliveryId
 
 
 def show_delivery(caller: Caller, given: OneDelivery) -> DeliveryView:
-    """Show one delivery as it stands."""
+    """Get a delivery's current state."""
     return caller.app.operations.show(given.delivery)
 
 
 def show_timeline(caller: Caller, given: OneDelivery) -> Listed[TimelineEntry]:
-    """Show everything that happened to a delivery, in order of time."""
+    """Get a delivery's full history, oldest first."""
     return Listed(caller.app.operations.timeline(given.delivery, actor=caller.actor))
 
 
 def list_attempts(caller: Caller, given: OneDelivery) -> Listed[AttemptView]:
-    """List every attempt of a delivery that has ended, the first one first."""
+    """List a delivery's completed attempts, oldest first."""
     return Listed(caller.app.operations.attempts(given.delivery))
 
 
 @dataclass(frozen=True, slots=True)
 class Payload:
-    """What a delivery carries."""
+    """A delivery's payload."""
 
     content_type: str
     payload_base64: str
 
 
 def show_payload(caller: Caller, given: OneDelivery) -> Payload:
-    """Show what a delivery carries, byte for byte."""
+    """Get the exact bytes of a delivery's payload."""
     content_type, body = caller.app.operations.payload(given.delivery)
     return Payload(content_type, base64.b64encode(body).decode())
 
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """A delivery, and why something is done to it."""
+    """A request to cancel, hold or release a delivery."""
 
     delivery: DeliveryId
     reason: Reason
@@ -92,24 +92,27 @@ class Decision:
 
 @dataclass(frozen=True, slots=True)
 class Cancelled:
-    """Whether it is cancelled by now. If not, it is being attempted: it will be, unless that attempt delivers it."""
+    """The result of cancelling a delivery."""
 
     cancelled: bool
 
 
 def cancel_delivery(caller: Caller, given: Decision) -> Cancelled:
-    """Cancel a delivery. One that is being attempted is cancelled when that ends, unless it delivers."""
+    """Cancel a delivery.
+
+    If an attempt is running, the delivery is cancelled when the attempt ends, unless the attempt succeeds.
+    """
     return Cancelled(caller.app.operations.cancel(given.delivery, reason=given.reason, actor=caller.actor))
 
 
 def hold_delivery(caller: Caller, given: Decision) -> DeliveryView:
-    """Hold one delivery that waits: nothing starts it until it is released. Its age runs on."""
+    """Hold a waiting delivery until it is released. Time on hold counts toward its maximum age."""
     caller.app.operations.pausing.hold(given.delivery, reason=given.reason, actor=caller.actor)
     return caller.app.operations.show(given.delivery)
 
 
 def release_delivery(caller: Caller, given: Decision) -> DeliveryView:
-    """Release a delivery that somebody holds."""
+    """Remove an operator's hold from a delivery."""
     caller.app.operations.pausing.release(given.delivery, reason=given.reason, actor=caller.actor)
     return caller.app.operations.show(given.delivery)
 

@@ -1,4 +1,4 @@
-"""Destinations: who receives webhooks, and how. Secrets are references, and a URL is shown without its path."""
+"""Routes for webhook destinations and event schemas. Responses omit secret values and URL paths."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
 @dataclass(frozen=True, slots=True)
 class Destinations(Paged):
-    """Whose destinations."""
+    """Filters and pagination for listing destinations."""
 
     tenant: Whose = None
 
 
 def list_destinations(caller: Caller, given: Destinations) -> Listed[Destination]:
-    """List destinations, by tenant and name.
+    """List destinations, sorted by tenant and name.
 
-    Whoever may see some event types only gets those that subscribe to them, without the receiver's count of duplicates.
+    A token restricted to some event types sees only their subscribers, with `receiver_duplicates` set to 0.
     """
     found = caller.app.destinations.list(tenant=given.tenant)
     if caller.actor.event_types is not None:
@@ -43,13 +43,13 @@ def list_destinations(caller: Caller, given: Destinations) -> Listed[Destination
 
 @dataclass(frozen=True, slots=True)
 class OneDestination:
-    """A destination."""
+    """A request that identifies a destination."""
 
     destination: DestinationId
 
 
 def show_destination(caller: Caller, given: OneDestination) -> Tagged[Destination]:
-    """Show one destination. Its ETag names this state of its settings."""
+    """Get a destination. The ETag header identifies its current settings."""
     return _tagged(caller.app.destinations.get(given.destination))
 
 
@@ -70,8 +70,8 @@ class NewDestination:
 def add_destination(caller: Caller, given: NewDestination) -> Tagged[Destination]:
     """Register a destination.
 
-    Secrets and credentials are references, as env:NAME or file:/path, to what the server has; only an admin of all
-    tenants may name them.
+    Secrets and credentials are references such as `env:NAME` or `file:/path`, resolved on the server. Only an admin
+    with access to all tenants may set them.
     """
     if not isinstance(given.settings.get("url"), str):
         raise InvalidInput("a destination needs a url", param="settings.url")
@@ -83,7 +83,7 @@ def add_destination(caller: Caller, given: NewDestination) -> Tagged[Destination
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DestinationChange:
-    """A destination, and what is to be different."""
+    """A request to update a destination."""
 
     destination: DestinationId
     settings: Settings
@@ -91,9 +91,9 @@ class DestinationChange:
 
 
 def change_destination(caller: Caller, given: DestinationChange) -> Tagged[Destination]:
-    """Change a destination's settings. Deliveries that exist keep the budget and policy that they were accepted under.
+    """Update a destination's settings.
 
-    With If-Match it is changed only if it still is as that ETag says; else the answer is 412.
+    Existing deliveries keep their original retry policy. Send If-Match to detect concurrent changes.
     """
     registry = caller.app.destinations
     found = registry.get(given.destination)
@@ -112,46 +112,46 @@ def change_destination(caller: Caller, given: DestinationChange) -> Tagged[Desti
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DestinationDecision:
-    """A destination, and why something is done to it."""
+    """A request to test or enable a destination."""
 
     destination: DestinationId
     reason: WhyNot = None
 
 
 def test_destination(caller: Caller, given: DestinationDecision) -> Tried:
-    """Send one signed event of type redrive.test to a destination now, without a delivery on the ledger."""
+    """Send a signed `redrive.test` event to a destination immediately, without creating a delivery."""
     return caller.app.destinations.test(given.destination, actor=caller.actor, reason=given.reason)
 
 
 @dataclass(frozen=True, slots=True)
 class Switched:
-    """Whether it is enabled now, and how many waiting deliveries were released or held for that."""
+    """The result of enabling or disabling a destination."""
 
     enabled: bool
     deliveries: int
 
 
 def enable_destination(caller: Caller, given: DestinationDecision) -> Switched:
-    """Enable a destination, and release what was held for it."""
+    """Enable a destination and resume the deliveries that were held while it was disabled."""
     return Switched(True, caller.app.destinations.enable(given.destination, actor=caller.actor, reason=given.reason))
 
 
 @dataclass(frozen=True, slots=True)
 class Disabling:
-    """A destination, and why it is to receive nothing."""
+    """A request to disable a destination."""
 
     destination: DestinationId
     reason: Reason
 
 
 def disable_destination(caller: Caller, given: Disabling) -> Switched:
-    """Disable a destination: what waits for it is held, keeps its age deadline and costs no attempt."""
+    """Disable a destination and hold its waiting deliveries. They use no attempts but can still expire."""
     return Switched(False, caller.app.destinations.disable(given.destination, reason=given.reason, actor=caller.actor))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rotation:
-    """A destination, and what it is to sign with."""
+    """A request to rotate a signing secret."""
 
     destination: DestinationId
     secret: Annotated[str, says("By reference: env:NAME or file:/path")]
@@ -160,10 +160,10 @@ class Rotation:
 
 
 def rotate_secret(caller: Caller, given: Rotation) -> Tagged[Destination]:
-    """Sign with a new secret from now on, and with the old ones too until the receiver has changed over."""
+    """Rotate a destination's signing secret. During the overlap, requests carry both old and new signatures."""
     registry = caller.app.destinations
     found = registry.get(given.destination)
-    changed(caller.actor, found.settings, {"secrets": (SigningSecret(given.secret),)})  # says who may
+    changed(caller.actor, found.settings, {"secrets": (SigningSecret(given.secret),)})  # checks permissions
     made = registry.rotate_secret(
         found.destination_id,
         given.secret,
@@ -174,21 +174,20 @@ def rotate_secret(caller: Caller, given: Rotation) -> Tagged[Destination]:
     return _tagged(made)
 
 
-# --- schemas of event types ------------------------------------------------------------------------------
+# Event schemas
 
 
 @dataclass(frozen=True, slots=True)
 class EventSchema:
-    """An event type, and the JSON Schema that its payloads must satisfy before they leave."""
+    """The JSON Schema against which an event type's payloads are validated before sending."""
 
     event_type: str
     schema: Any
     etag: str
-    """Names this state of it, for whoever changes it next."""
 
 
 def list_schemas(caller: Caller, given: Paged) -> Listed[EventSchema]:
-    """List the event types that have a schema. Each has an etag, to be given back as If-Match."""
+    """List the payload schemas of event types."""
     found = (_told(name, schema) for name, schema in caller.app.destinations.schemas().items())
     return page_of(found, given, lambda one: one.event_type)
 
@@ -200,7 +199,7 @@ def _told(event_type: str, schema: Any) -> EventSchema:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewSchema:
-    """An event type, and what its payloads must be from now on."""
+    """A request to set an event type's schema."""
 
     event_type: str
     schema: Annotated[Any, says("A JSON Schema (2020-12)")]
@@ -208,10 +207,10 @@ class NewSchema:
 
 
 def set_schema(caller: Caller, given: NewSchema) -> EventSchema:
-    """Set the schema of an event type, replacing an earlier one.
+    """Set or replace an event type's payload schema.
 
-    What does not satisfy it is dead-lettered as payload_invalid when its turn comes, and nothing is sent. With If-Match
-    it is replaced only if it still is as that says; else the answer is 412.
+    A delivery that fails validation is dead-lettered as `payload_invalid` instead of being sent. Send If-Match to
+    detect concurrent changes.
     """
     _set_schema(caller, given.event_type, canonical_json(given.schema).decode(), given.reason)
     return _told(given.event_type, given.schema)
@@ -226,7 +225,7 @@ def _set_schema(caller: Caller, event_type: str, schema: str | None, reason: str
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SchemaEnd:
-    """An event type whose payloads are no longer to be checked."""
+    """A request to remove an event type's schema."""
 
     event_type: str
     reason: WhyNot = None
@@ -234,13 +233,13 @@ class SchemaEnd:
 
 @dataclass(frozen=True, slots=True)
 class Unchecked:
-    """An event type without a schema."""
+    """The event type whose schema was removed."""
 
     event_type: str
 
 
 def remove_schema(caller: Caller, given: SchemaEnd) -> Unchecked:
-    """Take the schema of an event type away; with If-Match only if it still is as that says."""
+    """Remove an event type's payload schema."""
     _set_schema(caller, given.event_type, None, given.reason)
     return Unchecked(given.event_type)
 

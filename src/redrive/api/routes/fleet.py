@@ -1,4 +1,4 @@
-"""The ledger and the fleet as a whole: status, workers, why nothing happens, the doctor, the audit."""
+"""Routes for ledger status, workers, diagnostics and the audit log."""
 
 from __future__ import annotations
 
@@ -29,27 +29,26 @@ from redrive.operations.history import History
 
 
 def show_status(caller: Caller, given: Nothing) -> StatusView:
-    """Show what the ledger holds, what is due, and what is in the way."""
+    """Get a summary of the ledger: delivery counts, due work and anything that blocks it."""
     return caller.app.operations.status()
 
 
 @dataclass(frozen=True, slots=True)
 class Kept(Record):
-    """How long finished deliveries are kept, and how far that has come."""
+    """The settings and progress of ledger retention."""
 
     rules: RetentionRules | None
-    """In microseconds. Null: all are kept."""
     progress: RetentionView
 
 
 def show_retention(caller: Caller, given: Nothing) -> Kept:
-    """Show how long the server's application keeps finished deliveries, and how far that has come."""
+    """Get the retention periods for finished deliveries and the progress of purging."""
     return Kept(caller.app.retention, caller.app.operations.retention())
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Window:
-    """Whose work, and how far back."""
+    """The tenant and time window of an overview."""
 
     tenant: Whose = None
     lately: Annotated[Time, says("How far back dead letters count: 3h, 7d")] = "24h"
@@ -57,36 +56,32 @@ class Window:
 
 @dataclass(frozen=True, slots=True)
 class DestinationState(Record):
-    """How a destination does, and what that means for its work."""
+    """A destination's health and backlog."""
 
     destination: str
-    """A registered one's ID, or what handlers call their own; empty for jobs without any."""
     name: str
     does: str
-    """``works``, ``blocked``, ``paused``, ``disabled``, ``breaker`` or ``fails``."""
     since_at: int | None
     until_at: int | None
     why: str | None
     waits: int
     more: bool
-    """So much is live that not all was looked at: more may wait."""
     dead: int
 
 
 @dataclass(frozen=True, slots=True)
 class Situation(Record):
-    """What stops the fleet, or a tenant's work: the worst that is true."""
+    """A health overview for one tenant or all tenants."""
 
     cause: Cause
     due: Count
     oldest_due_us: int | None
     running: Count
     destinations: tuple[DestinationState, ...]
-    """Those of which there is something to say, the worst first."""
 
 
 def show_overview(caller: Caller, given: Window) -> Situation:
-    """Say what stops the work, since when, and how its destinations do. For those, too, who see some tenants only."""
+    """Get a health overview: the most serious problem, the backlog and the affected destinations."""
     found = Overview(caller.app.ledger).situation(duration_us(given.lately or "24h", "lately"), tenant=given.tenant)
     states = (
         DestinationState(
@@ -106,18 +101,18 @@ def show_overview(caller: Caller, given: Window) -> Situation:
 
 
 def show_due(caller: Caller, given: Nothing) -> DueView:
-    """Say what is due now and when there is more to do: cheap, for whoever scales workers."""
+    """Get the amount of due work and the next due time. Cheap enough for an autoscaler to poll."""
     return caller.app.operations.due()
 
 
 def list_workers(caller: Caller, given: Paged) -> Listed[ListedWorker]:
-    """List the workers that have not said that they stopped, newest first."""
+    """List workers that have not shut down, newest first."""
     return page_of(caller.app.operations.workers(), given, lambda one: f"{HIGHEST - one.started_at} {one.name}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Target:
-    """What nothing happens to: one of these, or everything."""
+    """The target to explain. If no field is set, all work is explained."""
 
     target: Annotated[str | None, says("A delivery's ID, a destination or a tenant")] = None
     destination: Annotated[str | None, says("A destination's name or ID")] = None
@@ -127,7 +122,7 @@ class Target:
 
 
 def explain(caller: Caller, given: Target) -> Because:
-    """Say in one sentence why nothing is happening: to a delivery, or to what waits for a destination or a tenant."""
+    """Explain why a delivery, or the work of a destination, tenant or handler, is not progressing."""
     return Insight(caller.app.ledger).why(
         given.target,
         destination=given.destination,
@@ -139,31 +134,31 @@ def explain(caller: Caller, given: Target) -> Because:
 
 @dataclass(frozen=True, slots=True)
 class Lately:
-    """How far back."""
+    """The time window for statistics."""
 
     window: Annotated[Time, says("1 minute to 6 hours: 5m, 1h")] = "5m"
 
 
 def show_figures(caller: Caller, given: Lately) -> Figures:
-    """Show how fair and how contended the service was: dwell of tenants, Jain's index, claims, gates in use."""
+    """Get statistics on queue wait time, fairness between tenants, lock contention and limit usage."""
     return Insight(caller.app.ledger).figures(duration_us(given.window or "5m", "window"))
 
 
 def list_envelopes(caller: Caller, given: Nothing) -> Envelopes:
-    """List live deliveries by handler, envelope version and policy version, and who decodes them."""
+    """Count unfinished deliveries by handler, payload version and policy version, with their worker support."""
     return caller.app.operations.envelopes()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Subject:
-    """What something happened to."""
+    """The subject of a timeline."""
 
     subject: Annotated[str, says("An ID (evt_, rdr_, dst_), or a destination's name")]
     tenant: Annotated[str, says("Whose destination, where it is named")] = "default"
 
 
 def show_history(caller: Caller, given: Subject) -> Listed[TimelineEntry]:
-    """Show everything that happened to an event, a destination or a redrive, in order of time."""
+    """Get the timeline of an event, destination or replay, oldest first."""
     history, subject = History(caller.app.ledger), given.subject
     if subject.startswith("evt_"):
         return Listed(history.event(subject))
@@ -174,13 +169,13 @@ def show_history(caller: Caller, given: Subject) -> Listed[TimelineEntry]:
 
 
 def examine(caller: Caller, given: Nothing) -> Diagnosis:
-    """Find work that never ends among the newest deliveries: what gives it new attempts, and what to do."""
+    """Check recent deliveries for retry loops, and report causes and suggested fixes."""
     return examine_ledger(caller.app.ledger)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Changes:
-    """Which audit entries."""
+    """Filters and pagination for the audit log."""
 
     actor: str | None = None
     action: Annotated[str | None, says("gate.paused, or gate for all that begin so")] = None
@@ -194,7 +189,7 @@ class Changes:
 
 
 def list_changes(caller: Caller, given: Changes) -> Listed[Change]:
-    """List what was changed, newest first: by whom, from what to what, why, and from where."""
+    """List audit log entries, newest first."""
     filters = AuditFilter(given.actor, given.action, given.target, given.text, given.source, given.since, given.until)
     page = caller.app.audit.list(filters, after=given.after, limit=given.limit)
     return Listed(page.items, page.next)

@@ -1,4 +1,4 @@
-"""Pauses and limits: what may start, how fast and how much at once."""
+"""Routes for pauses and for rate, concurrency and queue depth limits."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _NUMBERS: Final = {kind.label: int(kind) for kind in GateKind}
 
 
 class Age(enum.StrEnum):
-    """What becomes of the ages of what waits under a pause."""
+    """Whether paused time counts toward a delivery's maximum age."""
 
     RUN = "run"
     STOP = "stop"
@@ -35,20 +35,20 @@ class Age(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Pauses(Paged):
-    """Whose pauses."""
+    """Filters and pagination for listing pauses."""
 
     tenant: Whose = None
 
 
 def list_pauses(caller: Caller, given: Pauses) -> Listed[PauseView]:
-    """List the pauses in force."""
+    """List active pauses."""
     found = seen(caller, given.tenant, list(caller.app.operations.pausing.board().pauses), gate_of)
     return page_of(found, given, lambda one: f"{iso(one.paused_at)} {one.kind} {one.name}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewPause:
-    """Where nothing is to start, why, and for how long."""
+    """A request to pause a scope."""
 
     gate: OwnGate
     reason: Reason
@@ -58,7 +58,7 @@ class NewPause:
 
 
 def pause(caller: Caller, given: NewPause) -> PauseView:
-    """Let nothing start at a gate, in force everywhere when this answers. What runs already runs to its end."""
+    """Pause a scope on all workers immediately. Running attempts finish."""
     return caller.app.operations.pausing.pause(
         _known(caller, given.gate),
         reason=given.reason,
@@ -71,21 +71,25 @@ def pause(caller: Caller, given: NewPause) -> PauseView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PauseEnd:
-    """Where work may start again, and why."""
+    """A request to resume a scope."""
 
     gate: OwnGate
     reason: Reason
 
 
 def resume(caller: Caller, given: PauseEnd) -> PauseView:
-    """End the pause at a gate; another one over the same work stays. Ages that stood still are given back."""
+    """End a scope's pause.
+
+    Other pauses that cover the same deliveries stay active. If `age` was `stop`, deadlines are extended by the paused
+    time.
+    """
     pausing = caller.app.operations.pausing
     return _at(caller, given.gate, lambda gate: pausing.resume(gate, reason=given.reason, actor=caller.actor))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Behind:
-    """A gate, and what waits there."""
+    """A request to count a scope's deliveries with unknown outcomes."""
 
     gate: OwnGate
     paused: Annotated[bool, says("It is asked before a pause ends: 404 where none is in force")] = False
@@ -93,21 +97,21 @@ class Behind:
 
 @dataclass(frozen=True, slots=True)
 class InDoubt:
-    """How many deliveries may have taken effect already; with ``more``, at least so many. Null: that is not known."""
+    """The number of waiting deliveries that may already have taken effect."""
 
     count: int | None
     more: bool
 
 
 def count_in_doubt(caller: Caller, given: Behind) -> InDoubt:
-    """Count what waits behind a gate and may have taken effect already: it goes out again once it may start."""
+    """Count a scope's waiting deliveries that may already have taken effect and will be retried."""
     pausing = caller.app.operations.pausing
     found = _at(caller, given.gate, lambda gate: pausing.in_doubt(gate, actor=caller.actor, paused=given.paused))
     return InDoubt(None, False) if found is None else InDoubt(found.count, found.more)
 
 
 def _known(caller: Caller, gate: Gate) -> Gate:
-    """The gate that is meant. Raises :class:`NotFound` for a name that nothing is known by: it would stop nothing."""
+    """Resolve a scope. Raises :class:`NotFound` for an unknown name, since pausing it would have no effect."""
     meant = caller.app.operations.naming.meant(gate)
     if not meant.seen[0]:
         close = None if meant.near is None else f"did you mean {meant.near}?"
@@ -116,7 +120,7 @@ def _known(caller: Caller, gate: Gate) -> Gate:
 
 
 def _at(caller: Caller, gate: Gate, act: Callable[[Gate], T]) -> T:
-    """What ``act`` returns of the first gate that the name may mean and where it finds something."""
+    """Call ``act`` on each scope that the name may refer to, until one does not raise :class:`NotFound`."""
     missing: list[NotFound] = []
     for one in caller.app.operations.naming.meant(gate).gates:
         try:
@@ -126,15 +130,14 @@ def _at(caller: Caller, gate: Gate, act: Callable[[Gate], T]) -> T:
     raise missing[0]
 
 
-# --- limits ------------------------------------------------------------------------------------------
+# Limits
 
 
 @dataclass(frozen=True, slots=True)
 class LimitedGate(GateView):
-    """One gate with something in force."""
+    """The limits, block, pause and circuit breaker state of a scope."""
 
     etag: str
-    """Names this state of its limits, for whoever changes them next."""
 
 
 def _etag(limit: Limit) -> str:
@@ -147,16 +150,13 @@ def _tagged(view: GateView) -> LimitedGate:
 
 
 def list_limits(caller: Caller, given: Paged) -> Listed[LimitedGate]:
-    """List the gates with something in force: limits, blocks, pauses, breakers that are not closed.
-
-    Each has an etag of its limits, to be given back as If-Match.
-    """
+    """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed."""
     found = map(_tagged, caller.app.limits.list())
     return page_of(found, given, lambda one: f"{_NUMBERS[one.kind]} {one.name}")
 
 
 def _limit(caller: Caller, gate: Gate) -> Limit | None:
-    """What a gate permits now, to be compared with If-Match; None where that is not given."""
+    """Return the scope's current limit for comparison with If-Match, or None if the header is absent."""
     if caller.if_match is None:
         return None
     return next((one.limit for one in caller.app.limits.list() if one.gate == gate), Limit())
@@ -164,7 +164,7 @@ def _limit(caller: Caller, gate: Gate) -> Limit | None:
 
 @dataclass(frozen=True, slots=True)
 class ClosedGate:
-    """A gate that answers have closed, and the sentence that says how, since when and until when."""
+    """A scope that is blocked or whose circuit breaker has tripped."""
 
     kind: str
     name: str
@@ -172,7 +172,7 @@ class ClosedGate:
 
 
 def list_closed_gates(caller: Caller, given: Nothing) -> Listed[ClosedGate]:
-    """List the gates that answers have closed, by a block or a breaker, and say why."""
+    """List the scopes that are blocked or whose circuit breaker has tripped, with explanations."""
     found = caller.app.limits.list()
     texts = Insight(caller.app.ledger).closed(found, caller.now)
     return Listed([ClosedGate(view.kind, view.name, text) for view, text in zip(found, texts, strict=True) if text])
@@ -185,7 +185,7 @@ _CHANGES: Final = ("rate", "burst", "concurrency", "weight", "max_waiting")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewLimit:
-    """What a gate permits. What is not mentioned stays."""
+    """A request to update a scope's limits."""
 
     gate: AnyGate
     rate: Annotated[str | None, says("Attempts in a time: 5/s, 100/min")] = None
@@ -199,9 +199,9 @@ class NewLimit:
 
 
 def set_limit(caller: Caller, given: NewLimit) -> LimitedGate:
-    """Permit just this much at a gate, in force everywhere when this answers. Waiting for a limit costs no attempt.
+    """Update a scope's limits on all workers immediately.
 
-    With If-Match it is changed only if its limits still are as that etag says; else the answer is 412.
+    Omitted limits are kept. Throttled deliveries do not use up attempts. Send If-Match to detect concurrent changes.
     """
     changes = {name: value for name in (*_CHANGES, "when_full") if (value := getattr(given, name)) is not None}
     for name in given.without:
@@ -217,7 +217,7 @@ def set_limit(caller: Caller, given: NewLimit) -> LimitedGate:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LimitEnd:
-    """A gate whose limits are to go."""
+    """A request to clear a scope's limits."""
 
     gate: AnyGate
     reason: WhyNot = None
@@ -225,21 +225,18 @@ class LimitEnd:
 
 @dataclass(frozen=True, slots=True)
 class Cleared:
-    """The gate that nothing is in force at any more."""
+    """The scope that was cleared or unblocked."""
 
     kind: str
     name: str
 
 
 def clear_limits(caller: Caller, given: LimitEnd) -> Cleared:
-    """Take the limits of a gate away; with If-Match only if they still are as that says.
-
-    What the application's configuration permits there holds again.
-    """
+    """Remove the limits that an operator set on a scope, and restore the configured ones, if any."""
 
     def clear(gate: Gate) -> Cleared:
         seen = _limit(caller, gate)
-        if seen is not None and not seen.empty:  # else it is not found: the name may mean another gate, which has one
+        if seen is not None and not seen.empty:  # with no limit, NotFound moves on to the next scope
             check_match(caller, _etag(seen), "the limit")
         caller.app.limits.clear(gate, reason=given.reason, actor=caller.actor, seen=seen)
         return Cleared(gate.kind.label, gate.name)
@@ -249,14 +246,14 @@ def clear_limits(caller: Caller, given: LimitEnd) -> Cleared:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Unblocking:
-    """A gate that is to be let go, and why."""
+    """A request to unblock a scope."""
 
     gate: AnyGate
     reason: Reason
 
 
 def unblock(caller: Caller, given: Unblocking) -> Cleared:
-    """Let a gate go that answers such as 429 have blocked, and close its breaker if that is open."""
+    """Lift a block caused by responses such as 429, and close the scope's circuit breaker."""
 
     def let_go(gate: Gate) -> Cleared:
         caller.app.limits.unblock(gate, reason=given.reason, actor=caller.actor)

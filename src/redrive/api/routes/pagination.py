@@ -1,4 +1,4 @@
-"""What lists have in common: which items, and which page of them."""
+"""Filters, pagination and conditional request checks shared by routes."""
 
 from __future__ import annotations
 
@@ -32,20 +32,21 @@ def _past(value: Any, where: str, caller: Caller) -> int | None:
 
 @dataclass(frozen=True, slots=True)
 class Nothing:
-    """For routes that need nothing."""
+    """A request without parameters."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Paged:
-    """Which page of a list."""
+    """Pagination parameters."""
 
     after: After = None
     limit: Limit = 50
 
 
 def page_of(found: Iterable[T], given: Paged, order: Callable[[T], str]) -> Listed[T]:
-    """A page of what is few enough to be read as a whole. ``order`` gives each a text of its own, by which they are
-    sorted; the last one's is the cursor, which holds its place though that item may be gone.
+    """Paginate a small collection in memory.
+
+    ``order`` returns a unique sort key. The last item's key is the cursor, which stays valid if that item is deleted.
     """
     rest = sorted((one for one in found if given.after is None or order(one) > given.after), key=order)
     more = len(rest) > given.limit
@@ -53,7 +54,7 @@ def page_of(found: Iterable[T], given: Paged, order: Callable[[T], str]) -> List
 
 
 def check_match(caller: Caller, etag: str | None, what: str) -> None:
-    """Raises :class:`Changed` if something is no longer as If-Match says; None: it is not there."""
+    """Raise :class:`Changed` if ``etag`` does not satisfy If-Match. None means that the resource does not exist."""
     if caller.if_match is None:
         return
     wanted = {tag.strip() for tag in caller.if_match.split(",")}
@@ -63,7 +64,7 @@ def check_match(caller: Caller, etag: str | None, what: str) -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Which:
-    """What deliveries and dead letters are found by."""
+    """Filters shared by deliveries and dead letters."""
 
     tenant: Whose = None
     scope: str | None = None
@@ -78,7 +79,7 @@ class Which:
 
 
 def common(caller: Caller, given: Which) -> dict[str, Any]:
-    """The arguments that the filters of deliveries and dead letters share."""
+    """Return the filter arguments shared by deliveries and dead letters."""
     types = caller.actor.event_types
     return {
         "tenant": given.tenant,
@@ -96,7 +97,7 @@ def common(caller: Caller, given: Which) -> dict[str, Any]:
 
 
 def _destination(caller: Caller, name: str | None, tenant: str | None) -> str | None:
-    """What the ledger calls a destination: the ID of a registered one; the text itself for jobs."""
+    """Resolve a webhook destination's name to its ID. Job destination names are returned unchanged."""
     if name == NOWHERE:
         return NO_DESTINATION
     if not name or name.startswith("dst_"):

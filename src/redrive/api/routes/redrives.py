@@ -1,4 +1,4 @@
-"""Redrives: planning to bring dead deliveries back, approving that, and releasing them at a rate."""
+"""Routes for planning, approving and running dead-letter replays."""
 
 from __future__ import annotations
 
@@ -34,21 +34,21 @@ Attended = Annotated[bool, says("A person has decided it: also what failed again
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Look(DeadOnes):
-    """Dead letters that may come back."""
+    """The selection for a replay."""
 
     doubts_settled: Annotated[bool, says("Somebody has checked what is held since it may have taken effect")] = False
     generations: Annotated[int, says("How often one may come back in all", minimum=1, maximum=100)] = MAX_GENERATIONS
 
 
 def preview_redrive(caller: Caller, given: Look) -> Survey:
-    """Show what a redrive would bring back, what not, and why. Changes nothing."""
+    """Preview which dead letters a replay would include and exclude, without changing anything."""
     chosen = selection(caller, given, doubts_settled=given.doubts_settled, generations=given.generations)
     return caller.app.plans.look(chosen, actor=caller.actor)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewRedrive(Look):
-    """Dead letters to bring back, how, and what was mended."""
+    """A request to create a replay plan."""
 
     reason: Annotated[Reason, says("What was mended; it is kept on the ledger", minLength=1, maxLength=4000)]
     rate: Pace = RATE
@@ -63,9 +63,9 @@ class NewRedrive(Look):
 
 
 def plan_redrive(caller: Caller, given: NewRedrive) -> RedriveView:
-    """Freeze dead letters as a plan. Nothing goes out before it is started.
+    """Create a replay plan from a fixed set of dead letters.
 
-    A large plan needs the approval of somebody else first (awaits_approval).
+    Nothing is sent until the plan is started. If `awaits_approval` is true, a second person must approve it first.
     """
     chosen = selection(caller, given, doubts_settled=given.doubts_settled, generations=given.generations)
     how = Pacing(given.rate, given.canary, given.halt_percent, given.attempts)
@@ -86,14 +86,14 @@ def plan_redrive(caller: Caller, given: NewRedrive) -> RedriveView:
 
 @dataclass(frozen=True, slots=True)
 class Redrives:
-    """Which page of them."""
+    """Pagination for listing replays."""
 
     after: Annotated[RedriveId | None, says("What the page before gave as next")] = None
     limit: Limit = 50
 
 
 def list_redrives(caller: Caller, given: Redrives) -> Listed[RedriveView]:
-    """List redrives, newest first."""
+    """List replays, newest first."""
     plans, before = caller.app.plans, None
     if given.after is not None:
         before = plans.show(given.after, actor=caller.actor).number
@@ -103,24 +103,24 @@ def list_redrives(caller: Caller, given: Redrives) -> Listed[RedriveView]:
 
 @dataclass(frozen=True, slots=True)
 class OneRedrive:
-    """A redrive."""
+    """A request that identifies a replay."""
 
     redrive: RedriveId
 
 
 def show_redrive(caller: Caller, given: OneRedrive) -> RedriveView:
-    """Show a redrive: what was planned, who approved it, and how far it is."""
+    """Get a replay's plan, approval and progress."""
     return caller.app.plans.show(given.redrive, actor=caller.actor)
 
 
 def list_redrive_reasons(caller: Caller, given: OneRedrive) -> Listed[Why]:
-    """Say why some of a redrive's deliveries failed again or were skipped."""
+    """Count a replay's failed and skipped deliveries by reason."""
     return Listed(caller.app.releases.reasons(caller.app.plans.show(given.redrive, actor=caller.actor).id))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RedriveItems:
-    """Which page of a redrive's deliveries."""
+    """Pagination for a replay's deliveries."""
 
     redrive: RedriveId
     after: After = None
@@ -128,20 +128,20 @@ class RedriveItems:
 
 
 def list_redrive_items(caller: Caller, given: RedriveItems) -> Listed[Item]:
-    """List what became of each delivery of a redrive, the oldest first."""
+    """List a replay's deliveries with their outcomes, oldest first."""
     found, following = caller.app.plans.items(given.redrive, actor=caller.actor, after=given.after, limit=given.limit)
     return Listed(found, following)
 
 
 def compare_redrive(caller: Caller, given: OneRedrive) -> Difference:
-    """Say what has changed since a plan was frozen. It reads every dead letter of it."""
+    """Compare a plan with the current dead letters. This reads every item in the plan."""
     view = caller.app.plans.show(given.redrive, actor=caller.actor)
     return caller.app.plans.diff(view.id, actor=caller.actor)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Approval:
-    """A plan, and why it is fine."""
+    """A request to approve a plan."""
 
     redrive: RedriveId
     reason: Reason
@@ -149,63 +149,63 @@ class Approval:
 
 
 def approve_redrive(caller: Caller, given: Approval) -> RedriveView:
-    """Approve a plan that somebody else has made: exactly its deliveries, at its rate, until it expires."""
+    """Approve another user's plan. The approval covers its exact deliveries and rate until the plan expires."""
     return caller.app.plans.approve(given.redrive, reason=given.reason, actor=caller.actor, digest=given.digest)
 
 
 @dataclass(frozen=True, slots=True)
 class RedriveDecision:
-    """A redrive, and why something is done to it."""
+    """A request to reject, halt or end a replay."""
 
     redrive: RedriveId
     reason: Reason
 
 
 def reject_redrive(caller: Caller, given: RedriveDecision) -> RedriveView:
-    """Reject a plan: its dead letters stay as they are."""
+    """Reject a plan. Its dead letters stay open."""
     return caller.app.plans.reject(given.redrive, reason=given.reason, actor=caller.actor)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Start:
-    """A plan that is to go out."""
+    """A request to start a replay."""
 
     redrive: RedriveId
     attended: Attended = False
 
 
 def start_redrive(caller: Caller, given: Start) -> RedriveView:
-    """Begin to release a plan. Running workers go on with it."""
+    """Start a planned replay. Workers run it in the background."""
     return caller.app.releases.start(given.redrive, actor=caller.actor, attended=given.attended)
 
 
 def halt_redrive(caller: Caller, given: RedriveDecision) -> RedriveView:
-    """Release nothing more of a redrive, from when this answers. What is under way ends as it ends."""
+    """Halt a replay. Deliveries already attempted continue, including their retries."""
     return caller.app.releases.halt(given.redrive, reason=given.reason, actor=caller.actor)
 
 
 @dataclass(frozen=True, slots=True)
 class Halt:
-    """Why nothing more is to go out."""
+    """A request to halt all replays."""
 
     reason: Reason
 
 
 @dataclass(frozen=True, slots=True)
 class Halted:
-    """The redrives that were going out."""
+    """The result of halting all replays."""
 
     halted: tuple[str, ...]
 
 
 def halt_redrives(caller: Caller, given: Halt) -> Halted:
-    """Release nothing more of any redrive, as far as the caller may see them, from when this answers."""
+    """Halt every running replay that the caller may access."""
     return Halted(tuple(caller.app.releases.halt_all(reason=given.reason, actor=caller.actor)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Resumption:
-    """A halted redrive, and why it may go on."""
+    """A request to resume a replay."""
 
     redrive: RedriveId
     reason: Reason
@@ -214,7 +214,7 @@ class Resumption:
 
 
 def resume_redrive(caller: Caller, given: Resumption) -> RedriveView:
-    """Go on with a halted redrive, at another rate if one is given: never faster than was planned."""
+    """Resume a halted replay, optionally at a new rate up to the planned rate."""
     return caller.app.releases.resume(
         given.redrive, reason=given.reason, actor=caller.actor, rate=given.rate, attended=given.attended
     )
@@ -222,7 +222,7 @@ def resume_redrive(caller: Caller, given: Resumption) -> RedriveView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewPace:
-    """A redrive, and how fast it is to go."""
+    """A request to change a replay's rate."""
 
     redrive: RedriveId
     rate: Pace
@@ -230,24 +230,24 @@ class NewPace:
 
 
 def pace_redrive(caller: Caller, given: NewPace) -> RedriveView:
-    """Release slower, or faster again: never faster than was planned."""
+    """Change a replay's rate, up to the planned rate."""
     return caller.app.releases.set_rate(given.redrive, given.rate, reason=given.reason, actor=caller.actor)
 
 
 def end_redrive(caller: Caller, given: RedriveDecision) -> RedriveView:
-    """End a redrive here: what has not gone out stays dead, and other plans may have it."""
+    """End a replay permanently. Deliveries not yet attempted stay dead letters, available to other plans."""
     return caller.app.releases.end(given.redrive, reason=given.reason, actor=caller.actor)
 
 
 @dataclass(frozen=True, slots=True)
 class ApprovalRule:
-    """Which plans a second person has to approve: those of more deliveries than this. Null: none."""
+    """The approval threshold for replay plans."""
 
     approve_over: int | None
 
 
 def show_approval_rule(caller: Caller, given: Nothing) -> Tagged[ApprovalRule]:
-    """Show which plans a second person has to approve. Its ETag names this state of the rule."""
+    """Get the approval threshold for replay plans. The ETag header identifies its current value."""
     return _tagged(caller.app.plans.rules())
 
 
@@ -258,16 +258,16 @@ def _tagged(rules: RecoveryRules) -> Tagged[ApprovalRule]:
 
 @dataclass(frozen=True, slots=True)
 class NewApprovalRule:
-    """Which plans a second person is to approve from now on, and why."""
+    """A request to set the approval threshold."""
 
     approve_over: Annotated[str, says("More deliveries than so many; or never", pattern="^([0-9]{1,9}|never)$")]
     reason: Reason
 
 
 def set_approval_rule(caller: Caller, given: NewApprovalRule) -> Tagged[ApprovalRule]:
-    """Set which plans a second person has to approve, whatever the configuration of those who plan says.
+    """Set the approval threshold for replay plans.
 
-    With If-Match it is changed only if it still is as that ETag says; else the answer is 412.
+    The threshold applies to all users and overrides their configuration. Send If-Match to detect concurrent changes.
     """
     over, seen = given.approve_over, None
     if caller.if_match is not None:

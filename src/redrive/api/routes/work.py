@@ -1,4 +1,4 @@
-"""Publishing events and enqueuing jobs. All of one request is accepted, or nothing of it."""
+"""Routes for publishing events and enqueuing jobs. Each request is atomic."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ class NewEvents:
 
 @dataclass(frozen=True, slots=True)
 class PublishedEvent:
-    """What became of an event. If not ``created``, it was published before, and its deliveries are those of then."""
+    """The result of publishing an event."""
 
     event: str
     created: bool
@@ -86,8 +86,8 @@ class PublishedEvent:
 async def publish_events(caller: Caller, given: NewEvents) -> Listed[PublishedEvent]:
     """Publish events.
 
-    Publishing the same event ID again returns the first publication; with another payload it is a conflict (409), and
-    nothing is published.
+    Publishing is idempotent: repeating an event ID returns the original result. If the payload differs, the API returns
+    409 and publishes nothing.
     """
     events = _each(given.events, "events", _event)
     try:
@@ -110,7 +110,7 @@ def _event(given: NewEvent) -> Event:
 
 
 def decoded(payload_base64: str) -> bytes:
-    """A payload that was given as bytes."""
+    """Decode a base64 payload."""
     try:
         return base64.b64decode(payload_base64, validate=True)
     except (binascii.Error, ValueError):
@@ -123,12 +123,12 @@ def _identity(key: Key, unique: bool, param: str) -> Key | Unique:
     return UNIQUE if unique else key
 
 
-# --- jobs --------------------------------------------------------------------------------------------
+# Jobs
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RetryPolicy:
-    """How often, how long and how patiently it is attempted. What is left out is as the handler has it."""
+    """A retry policy with exponential backoff. Omitted fields default to the handler's policy."""
 
     max_attempts: int | None = None
     max_age: Time = None
@@ -141,7 +141,7 @@ class RetryPolicy:
     on_unknown: OnUnknown | None = None
 
     def over(self, base: Policy) -> Policy:
-        """That policy, with what is said here over it."""
+        """Return ``base`` with the fields set in this request overridden."""
         given = {each.name: value for each in fields(self) if (value := getattr(self, each.name)) is not None}
         try:
             return replace(base, **given)
@@ -176,7 +176,7 @@ class NewJobs:
 
 @dataclass(frozen=True, slots=True)
 class EnqueuedJob:
-    """What became of a job. ``created`` is false where the same work was there already."""
+    """The result of enqueuing a job."""
 
     delivery: str
     created: bool
@@ -185,8 +185,8 @@ class EnqueuedJob:
 async def enqueue_jobs(caller: Caller, given: NewJobs) -> Listed[EnqueuedJob]:
     """Enqueue jobs.
 
-    The same key with the same payload is the same work: the first delivery is returned. With another payload it is a
-    conflict (409), and nothing is enqueued.
+    Enqueuing is idempotent: repeating a key returns the original delivery. If the payload differs, the API returns 409
+    and enqueues nothing.
     """
     app = caller.app
 
@@ -213,11 +213,11 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> Listed[EnqueuedJob]:
     return Listed([EnqueuedJob(one.delivery_id, one.created) for one in made])
 
 
-# --- both --------------------------------------------------------------------------------------------
+# Shared helpers
 
 
 def _each(given: Sequence[Any], name: str, make: Callable[[Any], T]) -> list[T]:
-    """Each of them made into what the library takes; an error says which it is about."""
+    """Convert each item with ``make``, adding the item's index to any error's ``param``."""
     made = []
     for index, one in enumerate(given):
         try:
@@ -229,7 +229,7 @@ def _each(given: Sequence[Any], name: str, make: Callable[[Any], T]) -> list[T]:
 
 
 def _placed(exc: InvalidInput, given: Sequence[T], name: str, check: Callable[[T], object]) -> InvalidInput:
-    """The error of the first that is refused by itself, with its place."""
+    """Return the first invalid item's error with its index in ``param``, or ``exc`` if each item is valid alone."""
     for index, one in enumerate(given):
         try:
             check(one)
