@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -29,3 +31,36 @@ def test_every_route_is_described_and_has_a_name_of_its_own() -> None:
     assert len({operation["operationId"] for _, _, operation in found}) == len(found) == len(routes())
     assert all(operation["summary"].endswith(".") for _, _, operation in found)
     assert json.loads(text())["openapi"] == "3.1.0"
+
+
+def documented_parts(node: Any, path: tuple[str, ...] = ()) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield every operation, parameter, named schema and property with its location."""
+    if isinstance(node, list):
+        node = dict(enumerate(node))
+    if not isinstance(node, dict):
+        return
+    if "operationId" in node or path[-2:-1] in (("parameters",), ("schemas",), ("properties",)):
+        yield ".".join(path), node
+    for key, child in node.items():
+        yield from documented_parts(child, (*path, str(key)))
+
+
+@pytest.mark.promise("api-described")
+def test_every_operation_parameter_schema_and_property_has_a_description() -> None:
+    parts = dict(documented_parts(openapi()))
+    assert parts.keys() >= {
+        "paths./deliveries.get",
+        "paths./deliveries.get.parameters.0",
+        "components.schemas.Destination",
+        "components.schemas.Destination.properties.secrets.items.properties.ref",
+    }
+    missing = [path for path, part in parts.items() if not part.get("description")]
+    assert not missing, f"add says(...) or an entry in api/descriptions.toml for: {missing}"
+
+
+def test_descriptions_use_the_units_and_meaning_of_their_own_schema() -> None:
+    schemas = openapi()["components"]["schemas"]
+    assert "microseconds" not in schemas["Delivery"]["description"]
+    assert "cleanup" in schemas["Sweep"]["properties"]["policy"]["description"]
+    assert "retry" in schemas["NewJob"]["properties"]["policy"]["description"]
+    assert "Retry" in schemas["Destination"]["properties"]["policy"]["description"]

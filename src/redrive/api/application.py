@@ -92,7 +92,7 @@ class Api:
             with self._quota.place():
                 row = by_method.get("GET" if request.method == "HEAD" else request.method)
                 if row is None:
-                    raise errors.NoSuchMethod(f"{request.url.path[:200]} does not know that method")
+                    raise errors.NoSuchMethod(f"method not allowed for {request.url.path[:200]}")
                 guest = None if self._resolve is None else await resolved(self._resolve, request)
                 caller = self._on_record(request, await self._holder(request) if guest is None else _here(guest))
                 if guest is not None and row.method != "GET":
@@ -114,7 +114,7 @@ class Api:
         except Exception as exc:
             number = secrets.token_hex(6)
             _log.exception("request %s: unexpected %s", number, type(exc).__name__)
-            return refused(request, errors.Internal(f"redrive failed; its log has this as request {number}"))
+            return refused(request, errors.Internal(f"internal error; search the server log for request {number}"))
 
     def _check_page(self, request: Request) -> None:
         """Raise :class:`Forbidden` for a cross-site request.
@@ -123,16 +123,18 @@ class Api:
         such check.
         """
         if from_own_page(request.headers, self._origin) is False:
-            raise Forbidden("another site sent this", param="origin", hint="send it from a page of the same address")
+            raise Forbidden(
+                "cross-site request rejected", param="origin", hint="send the request from a page with the same origin"
+            )
 
     async def _holder(self, request: Request) -> Actor:
         """Authenticate the request's bearer token and return its user."""
         scheme, _, secret = request.headers.get("authorization", "").partition(" ")
         if scheme.lower() != "bearer" or not secret.strip():
             raise Unauthenticated(
-                "say who asks: Authorization: Bearer TOKEN",
+                "missing token; send the header Authorization: Bearer TOKEN",
                 param="authorization",
-                hint="redrive token create makes one",
+                hint="create a token: redrive token create",
             )
         looking = asyncio.get_running_loop().run_in_executor(self._lookers, self._app.tokens.actor, secret.strip())
         return await looking
@@ -150,7 +152,7 @@ class Api:
         try:
             self._refusals.tell(caller.actor, doing[:200], exc.message)
         except RedriveError as failed:
-            _log.warning("a refusal is not in the audit: %s", failed)
+            _log.warning("could not record a denied request in the audit log: %s", failed)
 
     async def _act(self, request: Request, row: Row, caller: Caller) -> Any:
         given = await self._given(request, row)
@@ -166,7 +168,7 @@ class Api:
             given = await self._body(request, empty=set(row.fields.required) <= set(row.in_path))
         path = request.path_params
         if twice := given.keys() & path.keys():
-            raise errors.BadRequest(f"the path says {min(twice)} already", param=min(twice))
+            raise errors.BadRequest(f"{min(twice)} is already in the path; remove the duplicate", param=min(twice))
         return {**given, **path}
 
     async def _body(self, request: Request, *, empty: bool) -> dict[str, Any]:
@@ -174,7 +176,9 @@ class Api:
         async for chunk in request.stream():
             body += chunk
             if len(body) > self._most_bytes:
-                raise PayloadTooLarge(f"a body holds {self._most_bytes:,} bytes at most", hint="send it in parts")
+                raise PayloadTooLarge(
+                    f"the request body exceeds {self._most_bytes:,} bytes", hint="split it into smaller requests"
+                )
         if not body and empty:
             return {}
         if request.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/json":
@@ -245,7 +249,7 @@ async def _explained(request: Request) -> Response:
 async def _nothing(scope: Scope, receive: Receive, send: Send) -> None:
     if scope["type"] == "http":
         request = Request(scope, receive, send)
-        response = refused(request, NotFound("there is no such path", hint=f"{BELOW}/openapi.json has those there are"))
+        response = refused(request, NotFound("unknown API path", hint=f"see {BELOW}/openapi.json for valid paths"))
         await response(scope, receive, send)
     elif scope["type"] == "websocket":
         await send({"type": "websocket.close", "code": 1000})

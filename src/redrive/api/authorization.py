@@ -52,11 +52,17 @@ def admit(caller: Caller, least: Role, *, of_tenants: bool, of_events: bool) -> 
     """Raise :class:`Forbidden` unless the caller's role, tenants and event types permit the route."""
     actor = caller.actor
     if actor.role < least:
-        raise Forbidden(f"{actor.role.person} may not do that", param="actor", hint=f"it takes the role {least.label}")
+        raise Forbidden(
+            f"{actor.role.person} cannot use this endpoint", param="actor", hint=f"this requires the {least.label} role"
+        )
     if actor.tenants is not None and not of_tenants:
-        raise Forbidden(f"that is about everybody's work, and {actor} may see that of {_own(actor)}", param="actor")
+        raise Forbidden(
+            f"this endpoint requires access to all tenants; {actor} is limited to {_own(actor)}", param="actor"
+        )
     if actor.event_types is not None and not of_events:
-        raise Forbidden(f"that is not about events alone, and {actor} may see {_types(actor)}", param="actor")
+        raise Forbidden(
+            f"this endpoint requires access to all event types; {actor} is limited to {_types(actor)}", param="actor"
+        )
 
 
 def _own(actor: Actor) -> str:
@@ -72,11 +78,15 @@ def _whose(value: Any, where: str, caller: Caller) -> str | None:
     own = caller.actor.tenants
     if value is None:
         if own is not None and len(own) != 1:
-            raise InvalidInput("say whose work: name a tenant", param=where, hint=f"one of: {_own(caller.actor)}")
+            raise InvalidInput(
+                "tenant is required because you have access to several tenants",
+                param=where,
+                hint=f"one of: {_own(caller.actor)}",
+            )
         return None if own is None else next(iter(own))
     tenant = check_label(value, where)
     if own is not None and tenant not in own:
-        raise Forbidden(f"{caller.actor} may see and touch the work of {_own(caller.actor)} only", param=where)
+        raise Forbidden(f"{caller.actor} may only access these tenants: {_own(caller.actor)}", param=where)
     caller.names_tenant = True
     return tenant
 
@@ -90,19 +100,19 @@ _NAME: Final = {"type": "string", "minLength": 1, "maxLength": 200}
 Whose = Annotated[
     str | None,
     Kind(_NAME, _whose, lambda caller: _whose(None, "tenant", caller), of_tenants=True),
-    says("Whose work; everybody's, or the caller's own, if it is not said"),
+    says("Filter by tenant. Defaults to all tenants, or to the token's only tenant."),
 ]
 Owner = Annotated[
     str,
     Kind(_NAME, _owner, lambda caller: _owner(None, "tenant", caller), of_tenants=True),
-    says('Who it belongs to; "default", or the caller\'s own tenant, if it is not said'),
+    says("Owning tenant. Defaults to the token's only tenant, or to `default` for an unrestricted token."),
 ]
 
 
 def _event_type(value: Any, where: str, caller: Caller) -> str:
     text = read_text(value, where, caller)
     if not caller.actor.may_publish(text):
-        raise Forbidden(f"{caller.actor} may publish and see {_types(caller.actor)} only", param=where)
+        raise Forbidden(f"{caller.actor} may only access these event types: {_types(caller.actor)}", param=where)
     return text
 
 
@@ -116,7 +126,7 @@ def _towards(value: Any, where: str, caller: Caller) -> str:
     """
     text = read_text(value, where, caller)
     if caller.actor.tenants is not None and text.startswith("dst_"):
-        raise Forbidden("jobs go to no registered destination", param=where)
+        raise Forbidden("a tenant-restricted caller cannot use a webhook destination ID for a job", param=where)
     return text
 
 
@@ -145,18 +155,18 @@ def _known(prefix: str, what: str, look: Callable[[Caller, str], object], *, of_
 
 def _destination(caller: Caller, one: str) -> None:
     if not caller.actor.may_touch(caller.app.destinations.get(one).tenant):
-        raise NotFound("it is another tenant's")
+        raise NotFound("the destination belongs to another tenant")
 
 
 _DELIVERY: Final = _known(
     "dlv", "delivery", lambda caller, one: caller.app.operations.show(one, actor=caller.actor), of_events=True
 )
-DeliveryId = Annotated[str, _DELIVERY, says("The delivery's ID")]
-DestinationId = Annotated[str, _known("dst", "destination", _destination), says("The destination's ID")]
+DeliveryId = Annotated[str, _DELIVERY, says("Delivery ID.")]
+DestinationId = Annotated[str, _known("dst", "destination", _destination), says("Destination ID.")]
 REDRIVE: Final = _known(
-    "rdr", "redrive", lambda caller, one: caller.app.plans.show(one, actor=caller.actor), of_events=True
+    "rdr", "replay", lambda caller, one: caller.app.plans.show(one, actor=caller.actor), of_events=True
 )
-RedriveId = Annotated[str, REDRIVE, says("The redrive's ID")]
+RedriveId = Annotated[str, REDRIVE, says("Replay ID.")]
 
 
 # Pause and limit scopes
@@ -175,12 +185,12 @@ def _gate(value: Any, where: str, caller: Caller) -> Gate:
         raise InvalidInput(
             f"{where} must be an object with a kind and a name",
             param=where,
-            hint='as {"kind": "tenant", "name": "acme"}',
+            hint='for example: {"kind": "tenant", "name": "acme"}',
         )
     kind, name = _GATES[value["kind"]], value.get("name", "")
     if kind is GateKind.ALL:
         if name != "":
-            raise InvalidInput("everything has no name", param=f"{where}.name")
+            raise InvalidInput('omit name when kind is "all"', param=f"{where}.name")
         return Gate(kind)
     return Gate(kind, check_label(name, f"{where}.name"))
 
@@ -197,13 +207,11 @@ def _own_gate(value: Any, where: str, caller: Caller) -> Gate:
             return Gate(gate.kind, mine[0])
         if not mine:
             raise NotFound("there is no such destination", param=f"{where}.name")
-    raise Forbidden(f"{caller.actor} may touch the work of {_own(caller.actor)} only", param=where)
+    raise Forbidden(f"{caller.actor} may only access these tenants: {_own(caller.actor)}", param=where)
 
 
-AnyGate = Annotated[Gate, Kind(_GATE, _gate), says("What it stands over; a destination by its name or ID")]
-OwnGate = Annotated[
-    Gate, Kind(_GATE, _own_gate, of_tenants=True), says("What it stands over; a destination by its name or ID")
-]
+AnyGate = Annotated[Gate, Kind(_GATE, _gate), says("Scope of the limit.")]
+OwnGate = Annotated[Gate, Kind(_GATE, _own_gate, of_tenants=True), says("Scope of the pause.")]
 
 
 def seen(caller: Caller, tenant: str | None, found: list[T], gate_of: Callable[[T], Gate]) -> list[T]:

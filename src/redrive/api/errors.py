@@ -93,7 +93,9 @@ def once(*, repeatable: bool) -> Iterator[None]:
     except LedgerUnavailable as exc:
         if repeatable:
             raise
-        raise MaybeDone(f"{exc.message}; it may have been done", hint="look before you send it again") from exc
+        raise MaybeDone(
+            f"{exc.message}; the request may have taken effect", hint="check whether it did before you retry"
+        ) from exc
 
 
 def document(exc: RedriveError, below: str) -> dict[str, Any]:
@@ -126,7 +128,7 @@ def explained(code: str) -> dict[str, Any]:
             status = kind.http_status
             text = (inspect.getdoc(kind) or "").partition("\n\n")[0].replace("\n", " ")
             return {"code": code, "type": TYPES.get(status, "invalid_request"), "status": status, "message": text}
-    raise NotFound("there is no such error", param="code")
+    raise NotFound("unknown error code", param="code")
 
 
 def _tree(kind: type[RedriveError]) -> Iterator[type[RedriveError]]:
@@ -137,17 +139,17 @@ def _tree(kind: type[RedriveError]) -> Iterator[type[RedriveError]]:
 
 SCHEMA: Final[dict[str, Any]] = {
     "type": "object",
-    "description": "What went wrong. Programs decide by code and status, people read the message.",
+    "description": "An error response. Branch on the code and HTTP status, because messages may change.",
     "properties": {
         "error": {
             "type": "object",
             "properties": {
                 "type": {"type": "string", "enum": ["invalid_request", *dict.fromkeys(TYPES.values())]},
-                "code": {"type": "string", "description": "Stable"},
-                "param": {"type": ["string", "null"], "description": "What of the request is wrong"},
+                "code": {"type": "string", "description": "Stable, machine-readable error code."},
+                "param": {"type": ["string", "null"], "description": "Parameter that caused the error, if any."},
                 "message": {"type": "string"},
-                "hint": {"type": ["string", "null"], "description": "What to do about it"},
-                "doc_url": {"type": "string", "description": "Where its code is explained"},
+                "hint": {"type": ["string", "null"], "description": "Suggested fix, if any."},
+                "doc_url": {"type": "string", "description": "Path of the error code's documentation."},
             },
             "required": ["type", "code", "param", "message", "hint", "doc_url"],
         }

@@ -7,16 +7,19 @@ import json
 from typing import Any, Final
 
 from redrive.api import errors
+from redrive.api.descriptions import describe, describe_field
 from redrive.api.requests import Shapes, schema_of
 from redrive.api.responses import Answers
 from redrive.api.router import BELOW, Row, routes
 
 _WIDTH: Final = 140
-_ABOUT: Final = """What the command line does, over HTTP. Every request has a token: redrive token create.
+_ABOUT: Final = """Publish webhook events, enqueue jobs, replay dead letters and operate redrive over HTTP.
 
-Whoever may see the work of some tenants only may use the routes that say whose work they are about, and whoever may see
-some event types only those that are about events. Times are ISO 8601 in UTC. Numbers whose name ends in _us are lengths
-of time, in microseconds."""
+Authenticate every request with a bearer token from `redrive token create`. A token has a role and may be restricted to
+some tenants or event types. Each operation lists the access that it requires.
+
+Timestamps are ISO 8601 in UTC. Fields ending in `_us` are durations in microseconds. Paths and fields use `redrive` for
+a replay of dead letters."""
 
 
 def openapi(root: str = "") -> dict[str, Any]:
@@ -27,7 +30,7 @@ def openapi(root: str = "") -> dict[str, Any]:
         paths.setdefault(row.path, {})[row.method.lower()] = _operation(row, shapes, answers)
     named = {"Error": errors.SCHEMA, **answers.named}
     clash = named.keys() & shapes.named.keys()
-    assert not clash, f"requests and answers both have {clash}"
+    assert not clash, f"request and response schemas share these names: {clash}"
     return {
         "openapi": "3.1.0",
         "info": {"title": "redrive", "version": "1", "description": _ABOUT},
@@ -36,7 +39,7 @@ def openapi(root: str = "") -> dict[str, Any]:
         "paths": dict(sorted(paths.items())),
         "components": {
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
-            "schemas": dict(sorted({**named, **shapes.named}.items())),
+            "schemas": {name: describe(schema, name) for name, schema in sorted({**named, **shapes.named}.items())},
         },
     }
 
@@ -47,24 +50,26 @@ def _operation(row: Row, shapes: Shapes, answers: Answers) -> dict[str, Any]:
     beyond = {}
     for name, shape in found.shapes.items():
         if name in row.in_path:
-            parameters.append({"name": name, "in": "path", "required": True, "schema": shape.schema})
+            parameters.append(_parameter(name, "path", shape.schema, required=True))
         elif row.method == "GET":
-            needed = {"required": True} if name in found.required else {}
-            parameters.append({"name": name, "in": "query", **needed, "schema": shape.schema})
+            parameters.append(_parameter(name, "query", shape.schema, required=name in found.required))
         else:
             beyond[name] = shape
     if row.edits:
-        schema = {"type": "string", "description": "The ETag of what is to be changed: if it is another by now, 412"}
-        parameters.append({"name": "If-Match", "in": "header", "schema": schema})
+        schema = {"type": "string", "description": "ETag from an earlier response. Returns 412 if it is outdated."}
+        parameters.append(_parameter("If-Match", "header", schema, required=False))
     _, _, rest = (inspect.getdoc(row.act) or "").partition("\n\n")
     rights = [*(() if row.of_tenants else ("tenants",)), *(() if row.of_events else ("event types",))]
-    who = f"It takes the role {row.role.label}{', and the right to see all ' if rights else ''}{' and '.join(rights)}."
+    who = f"Requires the {row.role.label} role{' and access to all ' if rights else ''}{' and '.join(rights)}."
     body = {}
     if beyond:
         required = [name for name in found.required if name in beyond]
-        content = {"application/json": {"schema": schema_of(beyond, required)}}
+        content = {"application/json": {"schema": describe(schema_of(beyond, required))}}
         body = {"requestBody": {"required": bool(required), "content": content}}
-    answer = {"description": "Done", "content": {"application/json": {"schema": answers.of(row.hints["return"])}}}
+    answer = {
+        "description": "Success.",
+        "content": {"application/json": {"schema": describe(answers.of(row.hints["return"]))}},
+    }
     error = {"application/json": {"schema": {"$ref": "#/components/schemas/Error"}}}
     return {
         "operationId": row.name,
@@ -75,13 +80,20 @@ def _operation(row: Row, shapes: Shapes, answers: Answers) -> dict[str, Any]:
         **body,
         "responses": {
             "200": answer,
-            "4XX": {"description": "Nothing was changed", "content": error},
+            "4XX": {"description": "The request was rejected and nothing was changed.", "content": error},
             "503": {
-                "description": "Not now. With Retry-After the same request is safe to repeat; without it, look first",
+                "description": "Temporarily unavailable. If Retry-After is set, it is safe to retry. "
+                "Otherwise, first check whether the request took effect.",
                 "content": error,
             },
         },
     }
+
+
+def _parameter(name: str, location: str, schema: dict[str, Any], *, required: bool) -> dict[str, Any]:
+    schema = describe_field(schema, name)
+    parameter = {"name": name, "in": location, "description": schema.pop("description", ""), "schema": schema}
+    return parameter | ({"required": True} if required else {})
 
 
 def text() -> str:

@@ -30,7 +30,7 @@ class Quota:
     def place(self) -> Iterator[None]:
         """Hold a concurrency slot during a request. Raises :class:`Overloaded` if none is free."""
         if self._open >= self._at_once:
-            raise Overloaded(f"{self._open:,} requests are being answered already")
+            raise Overloaded(f"the server is overloaded: {self._open:,} requests are in progress")
         self._open += 1
         try:
             yield
@@ -43,7 +43,7 @@ class Quota:
         full = self._full_ns.get(caller, 0)
         if not gates.tokens(full, interval, self._burst, now):
             wait = gates.refilled_at(full, interval, self._burst, 1) - now
-            raise TooManyRequests(f"{caller} may ask {self._rate}", wait / 1e6)
+            raise TooManyRequests(f"{caller} exceeded the API rate limit of {self._rate}", wait / 1e6)
         if len(self._full_ns) >= _KNOWN:
             self._full_ns = {name: at for name, at in self._full_ns.items() if at > now * 1000}
         self._full_ns[caller] = gates.spent(full, interval, now, requests)

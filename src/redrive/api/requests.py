@@ -71,7 +71,9 @@ class Shape(NamedTuple):
         kind = self.schema.get("type")
         if isinstance(kind, str) and "enum" not in self.schema:
             return {**self.schema, "type": [kind, "null"]}
-        return {"anyOf": [self.schema, {"type": "null"}]}
+        inner = dict(self.schema)
+        outer = {"description": inner.pop("description")} if "description" in inner else {}
+        return {"anyOf": [inner, {"type": "null"}], **outer}
 
 
 class Fields(NamedTuple):
@@ -113,7 +115,7 @@ class Shapes:
         if isinstance(hint, type) and issubclass(hint, enum.StrEnum):
             return one_of({word.value: word for word in hint})
         if hint not in _SIMPLE:
-            raise TypeError(f"no request has {hint}")
+            raise TypeError(f"unsupported request field type: {hint}")
         return _SIMPLE[hint]
 
     def fields(self, kind: type[T]) -> Fields:
@@ -140,7 +142,9 @@ class Shapes:
                 if name not in readers:
                     known = ", ".join(readers) or "none"
                     raise InvalidInput(
-                        f"there is no {inside}{name[:100]!a}", param=where or None, hint=f"known: {known}"
+                        f"unknown parameter {inside}{name[:100]!a}",
+                        param=where or None,
+                        hint=f"valid parameters: {known}",
                     )
                 given[name] = readers[name](item, inside + name, caller)
             for name in required:
@@ -220,7 +224,7 @@ def one_of(words: Mapping[str, Any]) -> Shape:
 
     def read(value: Any, where: str, caller: Any) -> Any:
         if not isinstance(value, str) or value not in words:
-            raise InvalidInput(f"{where} is one of: {', '.join(words)}", param=where)
+            raise InvalidInput(f"{where} must be one of: {', '.join(words)}", param=where)
         return words[value]
 
     return Shape(read, {"type": "string", "enum": list(words)})
@@ -229,7 +233,7 @@ def one_of(words: Mapping[str, Any]) -> Shape:
 def read_text(value: Any, where: str, caller: Any) -> str:
     """Parse a string of up to 10,000 characters. NUL is rejected because PostgreSQL cannot store it."""
     if not isinstance(value, str):
-        raise InvalidInput(f"{where} must be text", param=where)
+        raise InvalidInput(f"{where} must be a string", param=where)
     if len(value) > _LONGEST or _NOT_TEXT.search(value):
         raise InvalidInput(f"{where} is longer than {_LONGEST:,} characters, or contains NUL", param=where)
     return value
@@ -309,7 +313,7 @@ def _bounded(read: Read, bounds: Mapping[str, Any]) -> Read:
             )
             raise InvalidInput(f"{where} must be {bound}{what}", param=where)
         if form.pattern and not form.search(found):
-            raise InvalidInput(f"{where} is not of the form {form.pattern}", param=where)
+            raise InvalidInput(f"{where} must match {form.pattern}", param=where)
         return found
 
     return check

@@ -110,7 +110,9 @@ class Answers:
         hidden = {name for name, schema in different.items() if schema is None}
         found = {each.name: self.of(hints[each.name], each.name) for each in fields(kind) if each.name not in hidden}
         found |= {name: schema for name, schema in different.items() if schema is not None}
-        return schemas.fields(found, (kind.__doc__ or "").partition("\n")[0])
+        # Use only the first sentence. The rest describes Python values, such as timestamps in microseconds.
+        summary = (kind.__doc__ or "").partition("\n")[0].partition(". ")[0]
+        return schemas.fields(found, summary.removesuffix(".") + ".")
 
 
 _SIMPLE: Final[Mapping[Any, Mapping[str, Any]]] = {

@@ -24,7 +24,7 @@ COUNT: Final = {"type": "integer"}
 TRUTH: Final = {"type": "boolean"}
 TIME: Final = {"type": "string", "format": "date-time"}
 MAYBE: Final = {"type": ["string", "null"]}
-DIGEST: Final = {"type": "string", "description": "Of what goes again, and what of that is in doubt"}
+DIGEST: Final = {"type": "string", "description": "Hash of the selected deliveries and of which may have taken effect."}
 
 CALLED: Final[Mapping[type, str]] = {Why: "RedriveReason", Due: "SweepDue"}
 """Schema names for classes whose own names would collide."""
@@ -57,11 +57,11 @@ def many(schema: Mapping[str, Any]) -> dict[str, Any]:
 
 def _destination(of: Of) -> dict[str, Any]:
     known = dict.fromkeys(("destination_id", "tenant", "name"), TEXT)
-    origin = {**TEXT, "description": "Of its URL; the path is not shown, since it may hold a token"}
+    origin = {**TEXT, "description": "Origin of the URL. The path is hidden because it may contain a token."}
     times = {"disabled_at": {"type": ["string", "null"], "format": "date-time"}, "created_at": TIME}
     state = {"origin": origin, "enabled": TRUTH, "disabled_why": MAYBE, **times, "receiver_duplicates": COUNT}
     settings = {name: shape.nullable for name, shape in shapes().items() if name != "url"}
-    found = fields({**known, **state, **settings}, "A destination of webhooks.")
+    found = fields({**known, **state, **settings}, "A webhook destination.")
     found["required"].remove("credential_scope")  # omitted when unset
     return found
 
@@ -70,7 +70,7 @@ def _tried(of: Of) -> dict[str, Any]:
     words = dict.fromkeys(("outcome", "category", "phase"), TEXT)
     status = {"type": ["integer", "null"]}
     facts = {"delivered": TRUTH, "status": status, "fault": MAYBE, "detail": MAYBE, "sent": TRUTH, "duration_us": COUNT}
-    return fields({**words, **facts}, "What became of one test request.")
+    return fields({**words, **facts}, "The result of a test request.")
 
 
 def _diagnosis(of: Of) -> dict[str, Any]:
@@ -81,13 +81,13 @@ def _diagnosis(of: Of) -> dict[str, Any]:
     suspect = fields({**whose, "findings": many(finding), "budgets": many(budget)})
     counts = dict.fromkeys(("entries", "deliveries", "attempts"), COUNT)
     rest = {"first_at": TIME, "last_at": TIME, "suspects": many(suspect), "notes": many(TEXT)}
-    return fields({**counts, **rest}, "Work that never ends.")
+    return fields({**counts, **rest}, "Retry loops and related problems found among recent deliveries.")
 
 
 def _change(of: Of) -> dict[str, Any]:
     entry: dict[str, Any] = of(AuditEntry)
     more = {"before": {}, "after": {}, "did": TEXT, "change": TEXT}
-    return fields({**entry["properties"], **more}, "An audit entry, and what it says in words.")
+    return fields({**entry["properties"], **more}, "An audit entry with a human-readable description.")
 
 
 WRITTEN: Final[Mapping[type, Callable[[Of], dict[str, Any]]]] = {

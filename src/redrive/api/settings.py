@@ -18,7 +18,11 @@ from redrive.webhooks.settings import DestinationSettings
 
 _POLICY: Final = Shape(
     lambda value, where, caller: value,
-    {"type": "object", "description": "How it is retried, as answers show it; times are microseconds, or text: 5m"},
+    {
+        "type": "object",
+        "description": "Retry policy with the fields of RetryPolicy. Durations are in microseconds. "
+        "Requests may also use strings such as `5m`.",
+    },
 )
 
 
@@ -51,7 +55,9 @@ def _read(value: Any, where: str, caller: Caller) -> dict[str, Any]:
     given = {}
     for name, item in value.items():
         if name not in shapes():
-            raise InvalidInput(f"there is no setting {name[:100]!a}", param=where, hint=f"known: {', '.join(shapes())}")
+            raise InvalidInput(
+                f"unknown setting {name[:100]!a}", param=where, hint=f"valid settings: {', '.join(shapes())}"
+            )
         given[name] = None if item is None else shapes()[name].read(item, f"{where}.{name}", caller)
     return given
 
@@ -67,7 +73,7 @@ def _schema() -> dict[str, Any]:
 Settings = Annotated[
     dict[str, Any],
     Kind(_schema(), _read),
-    says("What is not mentioned stays, null is the default, and a list is replaced as a whole"),
+    says("Settings to change. Omitted settings are kept, null restores the default, and lists are replaced."),
 ]
 
 

@@ -46,10 +46,10 @@ class Http:
     def __init__(self, url: str, token: str, timeout_s: float, patience_s: float) -> None:
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname:
-            raise ConfigError("the API's address begins with http:// or https://", param="url")
+            raise ConfigError("the API URL must start with http:// or https:// and include a host", param="url")
         token = token.strip()
         if not token.isascii() or not token.isprintable():
-            raise ConfigError("the token holds a character that no token has", param="token")
+            raise ConfigError("the API token contains a non-ASCII or control character", param="token")
         self.where = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
         self._pool = Pool(self.where, timeout_s)
         self._below = parts.path.rstrip("/") + BELOW

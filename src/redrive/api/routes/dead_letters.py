@@ -9,7 +9,7 @@ from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import says
 from redrive.api.responses import Listed
 from redrive.api.route import Row
-from redrive.api.routes.pagination import Limit, Reason, Which, common
+from redrive.api.routes.pagination import After, Limit, Reason, Which, common
 from redrive.api.routes.work import decoded
 from redrive.domain.actor import Role
 from redrive.domain.delivery import Cause, DeadLetterState
@@ -24,18 +24,18 @@ from redrive.recovery.preview import Selection
 class DeadOnes(Which):
     """Filters for dead letters."""
 
-    cause: Annotated[Cause | None, says("Why it was given up on")] = None
-    status: Annotated[int | None, says("Last answered with this: 404", minimum=0, maximum=999)] = None
-    generation: Annotated[int | None, says("Brought back so often before", minimum=0, maximum=1000)] = None
-    deliveries: Annotated[tuple[DeliveryId, ...], says("Of these alone", minItems=1, maxItems=1000)] = ()
+    cause: Annotated[Cause | None, says("Filter by the reason that retries stopped.")] = None
+    status: Annotated[int | None, says("Filter by last HTTP status.", minimum=0, maximum=999)] = None
+    generation: Annotated[int | None, says("Filter by number of earlier replays.", minimum=0, maximum=1000)] = None
+    deliveries: Annotated[tuple[DeliveryId, ...], says("Delivery IDs to select.", minItems=1, maxItems=1000)] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadWanted(DeadOnes):
     """Filters and pagination for listing dead letters."""
 
-    state: DeadLetterState = DeadLetterState.OPEN
-    after: Annotated[str | None, says("What the page before gave as next")] = None
+    state: Annotated[DeadLetterState, says("Filter by dead letter state.")] = DeadLetterState.OPEN
+    after: After = None
     limit: Limit = 50
 
 
@@ -71,10 +71,12 @@ def selection(
     said = [name for name in CHOOSING if getattr(given, name) is not None and (name != "tenant" or caller.names_tenant)]
     if given.deliveries:
         if said not in ([], ["tenant"]):
-            raise InvalidInput("name deliveries, or what they have in common", param=said[-1])
+            raise InvalidInput("deliveries cannot be combined with filters other than tenant", param=said[-1])
         return Selection(deliveries=given.deliveries, doubts_settled=doubts_settled, generations=generations)
     if not said:
-        raise InvalidInput("say which dead letters are meant", hint="by deliveries, or for example by destination")
+        raise InvalidInput(
+            "a selection of dead letters is required", hint="set deliveries, or a filter such as destination"
+        )
     return Selection(dead_filter(caller, given), doubts_settled=doubts_settled, generations=generations)
 
 
@@ -97,8 +99,8 @@ class Discard(DeadOnes):
     """A request to discard dead letters."""
 
     reason: Reason
-    applied: Annotated[bool, says("Whoever receives them has confirmed that the effect is there")] = False
-    digest: Annotated[str | None, says("Of the preview that was looked at: if these are others by now, 409")] = None
+    applied: Annotated[bool, says("Record that the receiver confirmed that the deliveries took effect.")] = False
+    digest: Annotated[str | None, says("The preview's digest. Returns 409 if the selection has changed.")] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +116,7 @@ def discard_dead_letters(caller: Caller, given: Discard) -> Closed:
     letters = caller.app.letters
     seen = letters.look(chosen, actor=caller.actor)
     if given.digest is not None and given.digest != seen.digest:
-        raise Conflict("these are not the dead letters that were looked at", param="digest", hint="look at them again")
+        raise Conflict("the selection has changed since the preview", param="digest", hint="request a new preview")
     closed = letters.discard(chosen, reason=given.reason, actor=caller.actor, applied=given.applied, seen=seen)
     return Closed(closed)
 
@@ -124,10 +126,12 @@ class Correction:
     """A request to correct a dead letter's payload."""
 
     delivery: DeliveryId
-    payload: Any = None
-    payload_base64: Annotated[str | None, says("Instead of payload: an event's bytes, sent as they are")] = None
+    payload: Annotated[Any, says("Corrected JSON payload.")] = None
+    payload_base64: Annotated[str | None, says("Base64 bytes of an event to send instead of `payload`.")] = None
     reason: Reason
-    doubts_settled: Annotated[bool, says("Somebody has checked that no attempt took effect")] = False
+    doubts_settled: Annotated[
+        bool, says("Proceed even if an attempt may have taken effect. Check with the receiver first.")
+    ] = False
 
 
 @dataclass(frozen=True, slots=True)

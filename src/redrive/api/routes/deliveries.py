@@ -24,10 +24,12 @@ State = Annotated[Disposition, Kind(_STATE.schema, _STATE.read)]
 class Wanted(Which):
     """Filters and pagination for listing deliveries."""
 
-    state: Annotated[tuple[State, ...], says("Standing here; repeatable")] = ()
-    held: Annotated[bool | None, says("Held, for a disabled destination or by somebody")] = None
-    event_id: Annotated[str | None, says("Of the event with this ID at its producer")] = None
-    key: str | None = None
+    state: Annotated[tuple[State, ...], says("Filter by state. Repeat to match several states.")] = ()
+    held: Annotated[
+        bool | None, says("Filter by whether an operator or a disabled destination holds the delivery.")
+    ] = None
+    event_id: Annotated[str | None, says("Filter by the ID that the event was published with.")] = None
+    key: Annotated[str | None, says("Filter by idempotency key.")] = None
     after: After = None
     limit: Limit = 50
 

@@ -61,9 +61,9 @@ def _tagged(found: Destination) -> Tagged[Destination]:
 class NewDestination:
     """A destination to register."""
 
-    name: Annotated[str, says("Unique within the tenant")]
+    name: Annotated[str, says("Destination name, unique within the tenant.")]
     tenant: Owner
-    settings: Annotated[Settings, says("At least its url; what is not mentioned is the default")]
+    settings: Annotated[Settings, says("Destination settings. Only `url` is required.")]
     reason: WhyNot = None
 
 
@@ -154,8 +154,8 @@ class Rotation:
     """A request to rotate a signing secret."""
 
     destination: DestinationId
-    secret: Annotated[str, says("By reference: env:NAME or file:/path")]
-    overlap: Annotated[Time, says("How long the old ones sign too")] = "24h"
+    secret: Annotated[str, says("Reference to the new secret: `env:NAME` or `file:/path`.")]
+    overlap: Annotated[Time, says("How long to keep signing with the old secrets too, such as `24h`.")] = "24h"
     reason: WhyNot = None
 
 
@@ -202,7 +202,7 @@ class NewSchema:
     """A request to set an event type's schema."""
 
     event_type: str
-    schema: Annotated[Any, says("A JSON Schema (2020-12)")]
+    schema: Annotated[Any, says("JSON Schema (2020-12) of the payload.")]
     reason: WhyNot = None
 
 

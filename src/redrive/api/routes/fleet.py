@@ -9,7 +9,7 @@ from redrive.api.authorization import Caller, Whose
 from redrive.api.requests import says
 from redrive.api.responses import Listed
 from redrive.api.route import Row
-from redrive.api.routes.pagination import Limit, Nothing, Paged, Past, page_of
+from redrive.api.routes.pagination import After, Limit, Nothing, Paged, Past, page_of
 from redrive.api.routes.work import Time
 from redrive.doctor.diagnosis import Diagnosis
 from redrive.doctor.ledger import examine_ledger
@@ -51,7 +51,7 @@ class Window:
     """The tenant and time window of an overview."""
 
     tenant: Whose = None
-    lately: Annotated[Time, says("How far back dead letters count: 3h, 7d")] = "24h"
+    lately: Annotated[Time, says("Time window for counting dead letters, such as `3h` or `7d`.")] = "24h"
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,11 +114,11 @@ def list_workers(caller: Caller, given: Paged) -> Listed[ListedWorker]:
 class Target:
     """The target to explain. If no field is set, all work is explained."""
 
-    target: Annotated[str | None, says("A delivery's ID, a destination or a tenant")] = None
-    destination: Annotated[str | None, says("A destination's name or ID")] = None
-    tenant: Annotated[str | None, says("A tenant; beside a destination, whose that is")] = None
-    handler: str | None = None
-    credential: Annotated[str | None, says("Destinations with this credential scope")] = None
+    target: Annotated[str | None, says("Delivery ID, destination or tenant to explain. Omit for all work.")] = None
+    destination: Annotated[str | None, says("Name or ID of the destination to explain.")] = None
+    tenant: Annotated[str | None, says("Tenant to explain, or the owner of `destination`.")] = None
+    handler: Annotated[str | None, says("Handler to explain.")] = None
+    credential: Annotated[str | None, says("Credential scope whose destinations to explain.")] = None
 
 
 def explain(caller: Caller, given: Target) -> Because:
@@ -136,7 +136,7 @@ def explain(caller: Caller, given: Target) -> Because:
 class Lately:
     """The time window for statistics."""
 
-    window: Annotated[Time, says("1 minute to 6 hours: 5m, 1h")] = "5m"
+    window: Annotated[Time, says("Time window from 1 minute to 6 hours, such as `5m` or `1h`.")] = "5m"
 
 
 def show_figures(caller: Caller, given: Lately) -> Figures:
@@ -153,8 +153,8 @@ def list_envelopes(caller: Caller, given: Nothing) -> Envelopes:
 class Subject:
     """The subject of a timeline."""
 
-    subject: Annotated[str, says("An ID (evt_, rdr_, dst_), or a destination's name")]
-    tenant: Annotated[str, says("Whose destination, where it is named")] = "default"
+    subject: Annotated[str, says("Event, replay or destination ID (`evt_`, `rdr_`, `dst_`), or a destination name.")]
+    tenant: Annotated[str, says("Tenant that owns the destination, if `subject` is a name.")] = "default"
 
 
 def show_history(caller: Caller, given: Subject) -> Listed[TimelineEntry]:
@@ -177,14 +177,14 @@ def examine(caller: Caller, given: Nothing) -> Diagnosis:
 class Changes:
     """Filters and pagination for the audit log."""
 
-    actor: str | None = None
-    action: Annotated[str | None, says("gate.paused, or gate for all that begin so")] = None
-    target: Annotated[str | None, says("Done to this destination, tenant, handler or delivery")] = None
-    text: Annotated[str | None, says("With this in the actor, the target or the reason")] = None
-    source: Annotated[str | None, says("From here: cli, api, console, library")] = None
-    since: Annotated[Past, says("From this time on, or this long ago")] = None
-    until: Annotated[Past, says("Before this time, or this long ago")] = None
-    after: Annotated[str | None, says("What the page before gave as next")] = None
+    actor: Annotated[str | None, says("Filter by the user who performed the action.")] = None
+    action: Annotated[str | None, says("Filter by action, such as `gate.paused`, or by prefix, such as `gate`.")] = None
+    target: Annotated[str | None, says("Filter by affected destination, tenant, handler or delivery.")] = None
+    text: Annotated[str | None, says("Text to search for in the actor, target and reason.")] = None
+    source: Annotated[str | None, says("Filter by interface: `cli`, `api`, `console` or `library`.")] = None
+    since: Annotated[Past, says("Inclusive start, as a timestamp or a time ago such as `3h`.")] = None
+    until: Annotated[Past, says("Exclusive end, as a timestamp or a time ago such as `3h`.")] = None
+    after: After = None
     limit: Limit = 50
 
 

@@ -52,9 +52,11 @@ class NewPause:
 
     gate: OwnGate
     reason: Reason
-    lasts: Annotated[Time, says("How long: 30m, 2h; until it is resumed, if it is not said")] = None
-    age: Annotated[Age, says("Whether the age budgets of what waits run on, or stand still")] = Age.RUN
-    replace: Annotated[bool, says("Take the place of the pause in force there")] = False
+    lasts: Annotated[Time, says("Duration, such as `30m` or `2h`. Omit to pause until resumed.")] = None
+    age: Annotated[Age, says("Whether paused time counts toward a delivery's maximum age (`run`) or not (`stop`).")] = (
+        Age.RUN
+    )
+    replace: Annotated[bool, says("Replace an existing pause on this scope.")] = False
 
 
 def pause(caller: Caller, given: NewPause) -> PauseView:
@@ -92,7 +94,7 @@ class Behind:
     """A request to count a scope's deliveries with unknown outcomes."""
 
     gate: OwnGate
-    paused: Annotated[bool, says("It is asked before a pause ends: 404 where none is in force")] = False
+    paused: Annotated[bool, says("Return 404 unless the scope is paused.")] = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +117,7 @@ def _known(caller: Caller, gate: Gate) -> Gate:
     meant = caller.app.operations.naming.meant(gate)
     if not meant.seen[0]:
         close = None if meant.near is None else f"did you mean {meant.near}?"
-        raise NotFound(f"nothing is known of {gate}", param="gate.name", hint=close)
+        raise NotFound(f"unknown {gate}", param="gate.name", hint=close)
     return meant.gates[0]
 
 
@@ -179,7 +181,7 @@ def list_closed_gates(caller: Caller, given: Nothing) -> Listed[ClosedGate]:
 
 
 _FULL: Final = one_of({one.label: one for one in WhenFull})
-Full = Annotated[WhenFull, Kind(_FULL.schema, _FULL.read), says("What becomes of an enqueue over max_waiting")]
+Full = Annotated[WhenFull, Kind(_FULL.schema, _FULL.read), says("Action for an enqueue that exceeds `max_waiting`.")]
 _CHANGES: Final = ("rate", "burst", "concurrency", "weight", "max_waiting")
 
 
@@ -188,13 +190,13 @@ class NewLimit:
     """A request to update a scope's limits."""
 
     gate: AnyGate
-    rate: Annotated[str | None, says("Attempts in a time: 5/s, 100/min")] = None
-    burst: Annotated[int | None, says("How many of them may start at once")] = None
-    concurrency: Annotated[int | None, says("Attempts at once, fleet-wide")] = None
-    weight: Annotated[int | None, says("A tenant's share among tenants")] = None
-    max_waiting: Annotated[int | None, says("How much may wait before an enqueue is refused or flagged")] = None
+    rate: Annotated[str | None, says("Maximum rate of attempts, such as `5/s` or `100/min`.")] = None
+    burst: Annotated[int | None, says("Attempts that may start at once under the rate limit.")] = None
+    concurrency: Annotated[int | None, says("Maximum concurrent attempts across all workers.")] = None
+    weight: Annotated[int | None, says("The tenant's share of capacity relative to other tenants.")] = None
+    max_waiting: Annotated[int | None, says("Queue depth above which enqueues are rejected or flagged.")] = None
     when_full: Full | None = None
-    without: Annotated[tuple[str, ...], says("Limits to take away: rate, concurrency, max_waiting, ...")] = ()
+    without: Annotated[tuple[str, ...], says("Names of limits to remove, such as `rate` or `concurrency`.")] = ()
     reason: WhyNot = None
 
 
@@ -206,7 +208,10 @@ def set_limit(caller: Caller, given: NewLimit) -> LimitedGate:
     changes = {name: value for name in (*_CHANGES, "when_full") if (value := getattr(given, name)) is not None}
     for name in given.without:
         if name not in _CHANGES or name in changes:
-            raise InvalidInput(f"without names limits: {', '.join(_CHANGES)}", param="without")
+            raise InvalidInput(
+                f"without may only list limits that this request does not set, from: {', '.join(_CHANGES)}",
+                param="without",
+            )
         changes[name] = 1 if name == "weight" else None
     gate = caller.app.operations.naming.meant(given.gate).gates[0]
     seen = _limit(caller, gate)

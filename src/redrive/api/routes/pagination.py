@@ -20,10 +20,10 @@ Past = Annotated[
     int | None,
     Kind({"type": "string"}, lambda value, where, caller: _past(value, where, caller)),
 ]
-Limit = Annotated[int, says("How many at most", minimum=1, maximum=1000)]
-After = Annotated[str | None, says("What the page before gave as next")]
-Reason = Annotated[str, says("Why; it is kept on the ledger", minLength=1, maxLength=4000)]
-WhyNot = Annotated[str | None, says("Why; it is kept on the ledger", minLength=1, maxLength=4000)]
+Limit = Annotated[int, says("Maximum number of items to return.", minimum=1, maximum=1000)]
+After = Annotated[str | None, says("Pagination cursor: the `next` value of the previous page.")]
+Reason = Annotated[str, says("Explanation for the audit log.", minLength=1, maxLength=4000)]
+WhyNot = Annotated[str | None, says("Explanation for the audit log.", minLength=1, maxLength=4000)]
 
 
 def _past(value: Any, where: str, caller: Caller) -> int | None:
@@ -59,7 +59,11 @@ def check_match(caller: Caller, etag: str | None, what: str) -> None:
         return
     wanted = {tag.strip() for tag in caller.if_match.split(",")}
     if etag is None or not wanted & {"*", etag}:
-        raise Changed(f"{what} was changed meanwhile", param="if-match", hint="get it again, and look")
+        raise Changed(
+            f"{what} has changed and does not match If-Match",
+            param="if-match",
+            hint="fetch the current version and try again",
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,15 +71,15 @@ class Which:
     """Filters shared by deliveries and dead letters."""
 
     tenant: Whose = None
-    scope: str | None = None
-    destination: Annotated[str | None, says("Its name or ID, or what handlers call one of their own")] = None
-    handler: str | None = None
-    event_type: EventType | None = None
-    category: Annotated[Category | None, says("The category of the last outcome")] = None
-    since: Annotated[Past, says("From this time on, or this long ago: 2026-08-21T02:00Z, 3h")] = None
-    until: Annotated[Past, says("Before this time, or this long ago")] = None
-    ambiguous: Annotated[bool | None, says("Whether it may have taken effect unconfirmed")] = None
-    redrive: Annotated[RedriveId | None, says("Brought back by this redrive")] = None
+    scope: Annotated[str | None, says("Filter by scope label.")] = None
+    destination: Annotated[str | None, says("Filter by destination name or ID. `-` selects jobs without one.")] = None
+    handler: Annotated[str | None, says("Filter by handler name.")] = None
+    event_type: Annotated[EventType | None, says("Filter by event type.")] = None
+    category: Annotated[Category | None, says("Filter by the last outcome's category.")] = None
+    since: Annotated[Past, says("Inclusive start, as a timestamp or a time ago such as `3h`.")] = None
+    until: Annotated[Past, says("Exclusive end, as a timestamp or a time ago such as `3h`.")] = None
+    ambiguous: Annotated[bool | None, says("Filter by whether an attempt may have taken effect unconfirmed.")] = None
+    redrive: Annotated[RedriveId | None, says("Filter by the replay that requeued the delivery.")] = None
 
 
 def common(caller: Caller, given: Which) -> dict[str, Any]:
@@ -106,6 +110,8 @@ def _destination(caller: Caller, name: str | None, tenant: str | None) -> str | 
     found = [one for one, (whose, called) in known.items() if called == name and tenant in (None, whose)]
     if len(found) > 1:
         raise InvalidInput(
-            "several tenants have a destination of that name", param="destination", hint="name the tenant"
+            "several tenants have a destination of that name",
+            param="destination",
+            hint="set tenant, or use the destination's ID",
         )
     return found[0] if found else name

@@ -25,19 +25,26 @@ from redrive.recovery.releases import Reason as Why
 Pace = Annotated[
     Rate,
     Kind({"type": "string"}, lambda value, where, caller: Rate.parse(read_text(value, where, caller))),
-    says("How fast: 10/s, 100/min"),
+    says("Replay rate, such as `10/s` or `100/min`."),
 ]
 
 
-Attended = Annotated[bool, says("A person has decided it: also what failed again, though nothing shows a change since")]
+Attended = Annotated[
+    bool,
+    says("A person has confirmed this replay, so deliveries that failed in an earlier one need no evidence of a fix."),
+]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Look(DeadOnes):
     """The selection for a replay."""
 
-    doubts_settled: Annotated[bool, says("Somebody has checked what is held since it may have taken effect")] = False
-    generations: Annotated[int, says("How often one may come back in all", minimum=1, maximum=100)] = MAX_GENERATIONS
+    doubts_settled: Annotated[
+        bool, says("Include deliveries excluded because they may have taken effect. Check with the receiver first.")
+    ] = False
+    generations: Annotated[
+        int, says("Maximum total replays per delivery. Only admins may exceed 3.", minimum=1, maximum=100)
+    ] = MAX_GENERATIONS
 
 
 def preview_redrive(caller: Caller, given: Look) -> Survey:
@@ -50,15 +57,17 @@ def preview_redrive(caller: Caller, given: Look) -> Survey:
 class NewRedrive(Look):
     """A request to create a replay plan."""
 
-    reason: Annotated[Reason, says("What was mended; it is kept on the ledger", minLength=1, maxLength=4000)]
+    reason: Annotated[Reason, says("Description of the fix, for the audit log.", minLength=1, maxLength=4000)]
     rate: Pace = RATE
-    canary: Annotated[int, says("So many go first; the others wait for how these end", minimum=0, maximum=10_000)] = (
-        CANARY
-    )
-    halt_percent: Annotated[int, says("It halts itself when more failed again", minimum=0, maximum=100)] = HALT_PERCENT
-    attempts: Annotated[int, says("The new budget of each", minimum=1, maximum=100)] = ATTEMPTS
-    digest: Annotated[str | None, says("Of the preview that was looked at: if others would go by now, 409")] = None
-    start: Annotated[bool, says("Release it at once, where nobody has to approve it")] = False
+    canary: Annotated[
+        int, says("Size of the canary batch, which must finish before the rest is sent.", minimum=0, maximum=10_000)
+    ] = CANARY
+    halt_percent: Annotated[
+        int, says("Halt if more than this percentage of finished deliveries fail again.", minimum=0, maximum=100)
+    ] = HALT_PERCENT
+    attempts: Annotated[int, says("Maximum attempts per replayed delivery.", minimum=1, maximum=100)] = ATTEMPTS
+    digest: Annotated[str | None, says("The preview's digest. Returns 409 if the selection has changed.")] = None
+    start: Annotated[bool, says("Start the replay immediately, unless it needs approval.")] = False
     attended: Attended = False
 
 
@@ -72,7 +81,7 @@ def plan_redrive(caller: Caller, given: NewRedrive) -> RedriveView:
     plans = caller.app.plans
     found = plans.look(chosen, actor=caller.actor)
     if given.digest is not None and given.digest != found.digest:
-        raise Conflict("these are not the dead letters that were looked at", param="digest", hint="look at them again")
+        raise Conflict("the selection has changed since the preview", param="digest", hint="request a new preview")
     return plans.create(
         chosen,
         reason=given.reason,
@@ -88,7 +97,7 @@ def plan_redrive(caller: Caller, given: NewRedrive) -> RedriveView:
 class Redrives:
     """Pagination for listing replays."""
 
-    after: Annotated[RedriveId | None, says("What the page before gave as next")] = None
+    after: Annotated[RedriveId | None, says("Pagination cursor: the `next` value of the previous page.")] = None
     limit: Limit = 50
 
 
@@ -145,7 +154,7 @@ class Approval:
 
     redrive: RedriveId
     reason: Reason
-    digest: Annotated[str | None, says("Of the plan that was looked at: if it is another by now, 409")] = None
+    digest: Annotated[str | None, says("Digest of the plan that you reviewed. Returns 409 on a mismatch.")] = None
 
 
 def approve_redrive(caller: Caller, given: Approval) -> RedriveView:
@@ -260,7 +269,13 @@ def _tagged(rules: RecoveryRules) -> Tagged[ApprovalRule]:
 class NewApprovalRule:
     """A request to set the approval threshold."""
 
-    approve_over: Annotated[str, says("More deliveries than so many; or never", pattern="^([0-9]{1,9}|never)$")]
+    approve_over: Annotated[
+        str,
+        says(
+            "Plans with more deliveries than this need approval. `never` disables approvals.",
+            pattern="^([0-9]{1,9}|never)$",
+        ),
+    ]
     reason: Reason
 
 
@@ -272,7 +287,7 @@ def set_approval_rule(caller: Caller, given: NewApprovalRule) -> Tagged[Approval
     over, seen = given.approve_over, None
     if caller.if_match is not None:
         seen = caller.app.plans.rules()
-        check_match(caller, _tagged(seen).etag, "the rule")
+        check_match(caller, _tagged(seen).etag, "the approval threshold")
     rules = RecoveryRules.parse({"approve_over": int(over) if over.isdecimal() else over})
     caller.app.plans.approve_over(rules.approve_over, reason=given.reason, actor=caller.actor, seen=seen)
     return show_approval_rule(caller, Nothing())

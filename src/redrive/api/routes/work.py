@@ -38,17 +38,24 @@ _KEY: Final = Kind(
     },
     lambda value, where, caller: read_key(value, where),
 )
-JsonKey = Annotated[Any, _KEY, says('Text, a number, a list of these, {"uuid": "..."} or {"hex": "..."}; 5 is not "5"')]
+JsonKey = Annotated[
+    Any,
+    _KEY,
+    says(
+        'Idempotency key: a string, integer, boolean, `{"uuid": "..."}`, `{"hex": "..."}` or a list of these. '
+        '`5` and `"5"` are different keys. Required unless `unique` is true.'
+    ),
+]
 Time = Annotated[
     str | None,
     Kind({"type": "string"}, lambda value, where, caller: _time(value, where)),
-    says("A length of time: 15m, 1h30m, 2d"),
+    says("Duration, such as `15m`, `1h30m` or `2d`."),
 ]
 
 
 def _time(value: Any, where: str) -> str | None:
     if value is not None and (not isinstance(value, str) or len(value) > 100):
-        raise InvalidInput(f"{where} must be a length of time", param=where, hint="as 15m")
+        raise InvalidInput(f"{where} must be a duration string", param=where, hint="for example: 15m")
     return value
 
 
@@ -56,11 +63,11 @@ def _time(value: Any, where: str) -> str | None:
 class NewEvent:
     """An event: one delivery for each of the tenant's destinations that subscribes to its type."""
 
-    event_type: Annotated[EventType, says("As order.paid")]
+    event_type: Annotated[EventType, says("Event type, such as `order.paid`.")]
     event_id: JsonKey = None
-    unique: Annotated[bool, says("It has no ID of its own: every request is a new event")] = False
-    payload: Annotated[Any, says("JSON; its keys are sent sorted")] = field(default_factory=dict)
-    payload_base64: Annotated[str | None, says("Instead of payload: bytes, which are sent as they are")] = None
+    unique: Annotated[bool, says("Skip deduplication and always create a new event.")] = False
+    payload: Annotated[Any, says("JSON payload. Object keys are sent in sorted order.")] = field(default_factory=dict)
+    payload_base64: Annotated[str | None, says("Base64 bytes to send unchanged instead of `payload`.")] = None
     content_type: str = "application/json"
     tenant: Owner
     scope: str | None = None
@@ -71,7 +78,7 @@ class NewEvent:
 class NewEvents:
     """Events to publish."""
 
-    events: Annotated[tuple[NewEvent, ...], says("Accepted together, or not at all", minItems=1, maxItems=MOST)]
+    events: Annotated[tuple[NewEvent, ...], says("Events to publish atomically.", minItems=1, maxItems=MOST)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,7 +126,7 @@ def decoded(payload_base64: str) -> bytes:
 
 def _identity(key: Key, unique: bool, param: str) -> Key | Unique:
     if (key is None) is not unique:
-        raise InvalidInput(f"give {param}, or say that it is unique", param=param)
+        raise InvalidInput(f"set exactly one of {param} and unique", param=param)
     return UNIQUE if unique else key
 
 
@@ -155,14 +162,16 @@ class NewJob:
 
     handler: str
     key: JsonKey = None
-    unique: Annotated[bool, says("It has no key: every request is new work")] = False
+    unique: Annotated[bool, says("Skip deduplication and always create a new job.")] = False
     payload: Any = None
     tenant: Owner
     scope: str | None = None
-    destination: Annotated[Towards, says("What must be protected from us")] = ""
-    delay: Annotated[Time, says("Not before this long: 15m")] = None
-    at: Annotated[datetime | None, says("Not before this time")] = None
-    priority: Annotated[int, says("0 (first) to 3, among the work of one handler", minimum=0, maximum=3)] = 2
+    destination: Annotated[
+        Towards, says("Service that the job calls, used for rate limits and the circuit breaker.")
+    ] = ""
+    delay: Annotated[Time, says("Time to wait before the first attempt, such as `15m`.")] = None
+    at: Annotated[datetime | None, says("Earliest time of the first attempt.")] = None
+    priority: Annotated[int, says("Priority among the handler's jobs. 0 is highest.", minimum=0, maximum=3)] = 2
     policy: RetryPolicy | None = None
 
 
@@ -170,8 +179,10 @@ class NewJob:
 class NewJobs:
     """Jobs to enqueue."""
 
-    jobs: Annotated[tuple[NewJob, ...], says("Accepted together, or not at all", minItems=1, maxItems=MOST)]
-    allow_unknown: Annotated[bool, says("Another application has the handler; each job then needs a policy")] = False
+    jobs: Annotated[tuple[NewJob, ...], says("Jobs to enqueue atomically.", minItems=1, maxItems=MOST)]
+    allow_unknown: Annotated[
+        bool, says("Accept handlers that the server does not define. Such jobs need a `policy`.")
+    ] = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,7 +203,7 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> Listed[EnqueuedJob]:
 
     def spec(one: NewJob) -> JobSpec:
         if one.handler in SWEEPS:
-            raise InvalidInput("sweeps are begun, not enqueued", param="handler", hint="use POST /sweeps")
+            raise InvalidInput("sweeps cannot be enqueued as jobs", param="handler", hint="use POST /sweeps")
         known = app.job_handlers.get(one.handler)
         policy = None if one.policy is None else one.policy.over(JOBS if known is None else known.policy)
         key = _identity(one.key, one.unique, "key")

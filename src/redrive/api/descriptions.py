@@ -1,0 +1,44 @@
+"""Descriptions of OpenAPI properties and parameters, read from ``descriptions.toml``.
+
+Attribute docstrings cannot be used, because they describe Python values: a timestamp is an integer in a record and a
+string in its JSON. A field's description is the first of:
+
+1. Its entry in the table named after its owner, which is a schema, or the property that contains an inline object.
+2. The description already in its schema, usually from a ``says`` annotation on a request field.
+3. Its entry in the ``common`` table.
+"""
+
+from __future__ import annotations
+
+import tomllib
+from collections.abc import Mapping
+from functools import cache
+from importlib.resources import files
+from typing import Any, Final
+
+_SHARED: Final = {"settings": "Destination", "key": "event_id", "ListedWorker": "Worker"}
+"""Owners that use another owner's table."""
+
+
+@cache
+def _tables() -> dict[str, dict[str, str]]:
+    return tomllib.loads(files("redrive.api").joinpath("descriptions.toml").read_text("utf-8"))
+
+
+def describe(schema: Mapping[str, Any], owner: str = "") -> dict[str, Any]:
+    """Return a copy of a schema with descriptions added to its properties, at any depth."""
+    result = dict(schema)
+    if "properties" in schema:
+        result["properties"] = {name: describe_field(part, name, owner) for name, part in schema["properties"].items()}
+    if "items" in schema:
+        result["items"] = describe(schema["items"], owner)
+    if "anyOf" in schema:
+        result["anyOf"] = [describe(part, owner) for part in schema["anyOf"]]
+    return result
+
+
+def describe_field(schema: Mapping[str, Any], name: str, owner: str = "") -> dict[str, Any]:
+    """Return a copy of a property's or parameter's schema with its description, if one is defined."""
+    table = _tables().get(_SHARED.get(owner, owner), {})
+    text = table.get(name) or schema.get("description") or _tables()["common"].get(name)
+    return describe(schema, name) | ({"description": text} if text else {})
