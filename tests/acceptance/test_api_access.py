@@ -105,7 +105,7 @@ def test_a_refusal_is_in_the_audit(desk: Desk) -> None:
     desk.person("eve", Role.VIEWER).post("/events", 403, events=VALUES["events"])
     (found,) = [one for one in desk.night.app.audit.list().items if one.entry.action == REFUSED]
     assert (found.entry.actor, found.entry.role, found.entry.source) == ("eve", "viewer", "api")
-    assert (found.did, found.change) == ("was refused: POST /api/v1/events", "a viewer may not do that")
+    assert (found.did, found.change) == ("was refused: POST /api/v1/events", "a viewer cannot use this endpoint")
 
 
 @pytest.mark.promise("api-mounts")
@@ -130,9 +130,9 @@ def test_the_application_around_it_may_say_who_asks(desk: Desk) -> None:
     cancel, reason = f"/redrive/api/v1/deliveries/{delivery}/cancel", {"reason": "no"}
     for evil in ({"sec-fetch-site": "cross-site"}, {"sec-fetch-site": "same-site"}, {"origin": "http://evil.example"}):
         refused = ada.post(cancel, json=reason, headers=evil)
-        assert (refused.status_code, refused.json()["error"]["message"]) == (403, "another site sent this")
+        assert (refused.status_code, refused.json()["error"]["param"]) == (403, "origin")
     (entry,) = desk.night.app.audit.list(limit=1).items
-    assert (entry.entry.actor, entry.entry.source, entry.change) == ("ada", "api", "another site sent this")
+    assert (entry.entry.actor, entry.entry.source, entry.change) == ("ada", "api", refused.json()["error"]["message"])
     assert ada.post(cancel, json=reason, headers={"sec-fetch-site": "same-origin"}).json() == {"cancelled": True}
     nobody, bearer = TestClient(host), {"authorization": f"Bearer {desk.night.token('ben')}"}
     assert nobody.get("/redrive/api/v1/status").status_code == 401

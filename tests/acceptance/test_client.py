@@ -139,13 +139,13 @@ def test_nothing_is_planned_or_closed_but_what_was_looked_at(here: Night, addres
         assert (plan.selected, letters.count) == (1, 1)
         here.app.plans.create(chosen, reason="mended", start=True)
         here.release(BUSY)
-        with pytest.raises(Conflict, match="not the dead letters that were looked at"):
+        with pytest.raises(Conflict, match="selection has changed"):
             ada.plans.create(chosen, reason="mended", seen=plan)  # it has died again, and nobody has looked at that
         here.app.letters.discard(Selection(deliveries=(first,)), reason="a test")
         one_dies()
-        with pytest.raises(Conflict, match="not the dead letters that were looked at"):
+        with pytest.raises(Conflict, match="selection has changed"):
             ada.plans.create(chosen, reason="mended", seen=plan)
-        with pytest.raises(Conflict, match="not the dead letters that were looked at"):
+        with pytest.raises(Conflict, match="selection has changed"):
             ada.letters.discard(chosen, reason="a test", seen=letters)
         assert ada.letters.discard(chosen, reason="a test", seen=ada.letters.look(chosen)) == 1
 
