@@ -37,9 +37,9 @@ if TYPE_CHECKING:
     from redrive.app import Redrive
 
 _log = logging.getLogger("redrive.api")
-_REFUSAL: Final = 50
+_DENIAL_COST: Final = 50
 """Rate limit cost of a forbidden request. It is high because each one writes a permanent audit entry."""
-_LOOKERS: Final = 4
+_TOKEN_THREADS: Final = 4
 """Maximum concurrent token lookups. The ledger keeps few connections open, and opening one costs more than waiting."""
 _MIB: Final = 1024 * 1024
 _HEADERS: Final = {"cache-control": "no-store", "x-content-type-options": "nosniff"}
@@ -73,14 +73,14 @@ class Api:
         self._refusals = Refusals(app)
         self._most_bytes = most_bytes or max(8 * _MIB, 2 * app.max_payload_bytes)
         self._own: dict[str, Redrive] = {}
-        self._lookers = ThreadPoolExecutor(_LOOKERS, "redrive-api-tokens")
+        self._token_pool = ThreadPoolExecutor(_TOKEN_THREADS, "redrive-api-tokens")
         paths: dict[str, dict[str, Row]] = {}
         for row in routes():
             paths.setdefault(row.path, {})[row.method] = row
         named_first = sorted(paths, key=lambda path: [part.startswith("{") for part in path.split("/")])
         found = [Route(BELOW + path, _Endpoint(self, paths[path])) for path in named_first]
         public = [Route(f"{BELOW}/openapi.json", _described), Route(f"{BELOW}/errors/{{code}}", _explained)]
-        self._router = Router([*public, *found], redirect_slashes=False, default=_nothing)
+        self._router = Router([*public, *found], redirect_slashes=False, default=_not_found)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         await self._router(scope, receive, send)
@@ -94,18 +94,20 @@ class Api:
                 if row is None:
                     raise errors.NoSuchMethod(f"method not allowed for {request.url.path[:200]}")
                 guest = None if self._resolve is None else await resolved(self._resolve, request)
-                caller = self._on_record(request, await self._holder(request) if guest is None else _here(guest))
+                caller = self._caller(
+                    request, await self._authenticate(request) if guest is None else _api_actor(guest)
+                )
                 if guest is not None and row.method != "GET":
-                    self._check_page(request)
+                    self._check_origin(request)
                 admit(caller, row.role, of_tenants=row.of_tenants, of_events=row.of_events)
-                return _answered(await self._act(request, row, caller))
+                return _success(await self._act(request, row, caller))
         except errors.NoSuchMethod as exc:
             return refused(request, exc, allow=", ".join(sorted(by_method)))
         except Forbidden as exc:
             if caller is not None:
                 with contextlib.suppress(errors.TooManyRequests):
-                    self._quota.charge(caller.actor, _REFUSAL)
-                await run_in_threadpool(self._put_on_record, caller, f"{request.method} {request.url.path}", exc)
+                    self._quota.charge(caller.actor, _DENIAL_COST)
+                await run_in_threadpool(self._audit_denial, caller, f"{request.method} {request.url.path}", exc)
             return refused(request, exc)
         except RedriveError as exc:
             return refused(request, exc)
@@ -116,7 +118,7 @@ class Api:
             _log.exception("request %s: unexpected %s", number, type(exc).__name__)
             return refused(request, errors.Internal(f"internal error; search the server log for request {number}"))
 
-    def _check_page(self, request: Request) -> None:
+    def _check_origin(self, request: Request) -> None:
         """Raise :class:`Forbidden` for a cross-site request.
 
         ``resolve_actor`` may rely on cookies, which browsers attach to cross-site requests too. Bearer tokens need no
@@ -127,7 +129,7 @@ class Api:
                 "cross-site request rejected", param="origin", hint="send the request from a page with the same origin"
             )
 
-    async def _holder(self, request: Request) -> Actor:
+    async def _authenticate(self, request: Request) -> Actor:
         """Authenticate the request's bearer token and return its user."""
         scheme, _, secret = request.headers.get("authorization", "").partition(" ")
         if scheme.lower() != "bearer" or not secret.strip():
@@ -136,10 +138,10 @@ class Api:
                 param="authorization",
                 hint="create a token: redrive token create",
             )
-        looking = asyncio.get_running_loop().run_in_executor(self._lookers, self._app.tokens.actor, secret.strip())
+        looking = asyncio.get_running_loop().run_in_executor(self._token_pool, self._app.tokens.actor, secret.strip())
         return await looking
 
-    def _on_record(self, request: Request, actor: Actor) -> Caller:
+    def _caller(self, request: Request, actor: Actor) -> Caller:
         self._quota.charge(actor)
         app = self._own.get(actor)
         if app is None or app.ledger is not self._app.ledger:
@@ -148,7 +150,7 @@ class Api:
             app = self._own[str(actor)] = self._app.on_record("api", f"api:{actor}"[:200].rstrip())
         return Caller(app, actor, request.headers.get("if-match"))
 
-    def _put_on_record(self, caller: Caller, doing: str, exc: Forbidden) -> None:
+    def _audit_denial(self, caller: Caller, doing: str, exc: Forbidden) -> None:
         try:
             self._refusals.tell(caller.actor, doing[:200], exc.message)
         except RedriveError as failed:
@@ -192,7 +194,7 @@ class Api:
         return found
 
 
-def _here(guest: Actor) -> Actor:
+def _api_actor(guest: Actor) -> Actor:
     """Copy an actor with its audit source set to ``api``, since the console may share the resolver."""
     return Actor(guest, guest.role, "api", guest.tenants, guest.event_types)
 
@@ -209,7 +211,7 @@ class _Endpoint:
         await response(scope, receive, send)
 
 
-def _answered(found: Any) -> Response:
+def _success(found: Any) -> Response:
     headers = dict(_HEADERS)
     if isinstance(found, Tagged):
         headers["etag"] = found.etag
@@ -246,7 +248,7 @@ async def _explained(request: Request) -> Response:
         return refused(request, exc)
 
 
-async def _nothing(scope: Scope, receive: Receive, send: Send) -> None:
+async def _not_found(scope: Scope, receive: Receive, send: Send) -> None:
     if scope["type"] == "http":
         request = Request(scope, receive, send)
         response = refused(request, NotFound("unknown API path", hint=f"see {BELOW}/openapi.json for valid paths"))

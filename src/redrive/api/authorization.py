@@ -73,7 +73,7 @@ def _types(actor: Actor) -> str:
     return ", ".join(sorted(actor.event_types or ()))
 
 
-def _whose(value: Any, where: str, caller: Caller) -> str | None:
+def _tenant(value: Any, where: str, caller: Caller) -> str | None:
     """Return the request's tenant, or None for all tenants if the caller is unrestricted."""
     own = caller.actor.tenants
     if value is None:
@@ -93,13 +93,13 @@ def _whose(value: Any, where: str, caller: Caller) -> str | None:
 
 def _owner(value: Any, where: str, caller: Caller) -> str:
     """Return the tenant that will own a new resource."""
-    return _whose(value, where, caller) or "default"
+    return _tenant(value, where, caller) or "default"
 
 
 _NAME: Final = {"type": "string", "minLength": 1, "maxLength": 200}
 Whose = Annotated[
     str | None,
-    Kind(_NAME, _whose, lambda caller: _whose(None, "tenant", caller), of_tenants=True),
+    Kind(_NAME, _tenant, lambda caller: _tenant(None, "tenant", caller), of_tenants=True),
     says("Filter by tenant. Defaults to all tenants, or to the token's only tenant."),
 ]
 Owner = Annotated[
@@ -119,7 +119,7 @@ def _event_type(value: Any, where: str, caller: Caller) -> str:
 EventType = Annotated[str, Kind({"type": "string"}, _event_type, of_events=True)]
 
 
-def _towards(value: Any, where: str, caller: Caller) -> str:
+def _job_destination(value: Any, where: str, caller: Caller) -> str:
     """Parse a job's destination.
 
     Tenant-restricted callers may not name a webhook destination, because the job's failures would count against it.
@@ -130,7 +130,7 @@ def _towards(value: Any, where: str, caller: Caller) -> str:
     return text
 
 
-Towards = Annotated[str, Kind({"type": "string"}, _towards)]
+Towards = Annotated[str, Kind({"type": "string"}, _job_destination)]
 
 
 def _known(prefix: str, what: str, look: Callable[[Caller, str], object], *, of_events: bool = False) -> Kind:

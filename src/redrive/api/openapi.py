@@ -47,14 +47,14 @@ def openapi(root: str = "") -> dict[str, Any]:
 def _operation(row: Row, shapes: Shapes, answers: Answers) -> dict[str, Any]:
     found = shapes.fields(row.hints["given"])
     parameters = []
-    beyond = {}
+    body_fields = {}
     for name, shape in found.shapes.items():
         if name in row.in_path:
             parameters.append(_parameter(name, "path", shape.schema, required=True))
         elif row.method == "GET":
             parameters.append(_parameter(name, "query", shape.schema, required=name in found.required))
         else:
-            beyond[name] = shape
+            body_fields[name] = shape
     if row.edits:
         schema = {"type": "string", "description": "ETag from an earlier response. Returns 412 if it is outdated."}
         parameters.append(_parameter("If-Match", "header", schema, required=False))
@@ -62,9 +62,9 @@ def _operation(row: Row, shapes: Shapes, answers: Answers) -> dict[str, Any]:
     rights = [*(() if row.of_tenants else ("tenants",)), *(() if row.of_events else ("event types",))]
     who = f"Requires the {row.role.label} role{' and access to all ' if rights else ''}{' and '.join(rights)}."
     body = {}
-    if beyond:
-        required = [name for name in found.required if name in beyond]
-        content = {"application/json": {"schema": describe(schema_of(beyond, required))}}
+    if body_fields:
+        required = [name for name in found.required if name in body_fields]
+        content = {"application/json": {"schema": describe(schema_of(body_fields, required))}}
         body = {"requestBody": {"required": bool(required), "content": content}}
     answer = {
         "description": "Success.",
@@ -98,15 +98,15 @@ def _parameter(name: str, location: str, schema: dict[str, Any], *, required: bo
 
 def text() -> str:
     """Format the document for ``docs/openapi.json``, keeping short values on one line."""
-    return _broken(openapi(), 0) + "\n"
+    return _format_json(openapi(), 0) + "\n"
 
 
-def _broken(value: Any, depth: int) -> str:
+def _format_json(value: Any, depth: int) -> str:
     line = json.dumps(value, ensure_ascii=False)
     if len(line) + depth <= _WIDTH or not isinstance(value, dict | list):
         return line
     inside = "\n" + " " * (depth + 1)
     if isinstance(value, list):
-        return f"[{inside}" + f",{inside}".join(_broken(item, depth + 1) for item in value) + f"\n{' ' * depth}]"
-    parts = (f"{json.dumps(name)}: {_broken(item, depth + 1)}" for name, item in value.items())
+        return f"[{inside}" + f",{inside}".join(_format_json(item, depth + 1) for item in value) + f"\n{' ' * depth}]"
+    parts = (f"{json.dumps(name)}: {_format_json(item, depth + 1)}" for name, item in value.items())
     return f"{{{inside}" + f",{inside}".join(parts) + f"\n{' ' * depth}}}"

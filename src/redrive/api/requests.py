@@ -239,7 +239,7 @@ def read_text(value: Any, where: str, caller: Any) -> str:
     return value
 
 
-def _whole(value: Any, where: str, caller: Any) -> int:
+def _integer(value: Any, where: str, caller: Any) -> int:
     if isinstance(value, bool) or not isinstance(value, int) or abs(value) > _SAFE:
         raise InvalidInput(f"{where} must be a whole number", param=where)
     return value
@@ -251,7 +251,7 @@ def _number(value: Any, where: str, caller: Any) -> float:
     return value
 
 
-def _truth(value: Any, where: str, caller: Any) -> bool:
+def _boolean(value: Any, where: str, caller: Any) -> bool:
     if not isinstance(value, bool):
         raise InvalidInput(f"{where} must be true or false", param=where)
     return value
@@ -273,9 +273,9 @@ def _instant(value: Any, where: str, caller: Any) -> datetime:
 
 _SIMPLE: Final[Mapping[Any, Shape]] = {
     str: Shape(read_text, {"type": "string"}),
-    int: Shape(_whole, {"type": "integer"}),
+    int: Shape(_integer, {"type": "integer"}),
     float: Shape(_number, {"type": "number"}),
-    bool: Shape(_truth, {"type": "boolean"}),
+    bool: Shape(_boolean, {"type": "boolean"}),
     datetime: Shape(_instant, {"type": "string", "format": "date-time"}),
     dict[str, Any]: Shape(_object, {"type": "object"}),
     Any: Shape(_anything, {}),

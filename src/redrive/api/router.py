@@ -14,5 +14,5 @@ BELOW: Final = "/api/v1"
 
 def routes() -> tuple[Row, ...]:
     """Return all routes, grouped by resource."""
-    rooms = (work, deliveries, letters, redrives, destinations, gates, schedules, fleet)
-    return tuple(row for room in rooms for row in room.ROUTES)
+    modules = (work, deliveries, letters, redrives, destinations, gates, schedules, fleet)
+    return tuple(row for module in modules for row in module.ROUTES)

@@ -160,7 +160,9 @@ class Tokens:
 
         def operation(tx: Tx, now: int) -> str:
             tx.run(sql("token_prune"), (now - SESSION,))
-            number, kind, name, role, tenants, event_types, expires_at, _ = _good(tx, now, secret, ("token", "link"))
+            number, kind, name, role, tenants, event_types, expires_at, _ = _valid_row(
+                tx, now, secret, ("token", "link")
+            )
             if kind == "link" and not tx.run(sql("token_use"), (number, now, name)):
                 raise Unauthenticated(
                     "the link was already used", param="token", hint="create a token: redrive token create"
@@ -171,7 +173,7 @@ class Tokens:
             return _insert(tx, now, "session", whose, ends, name, parent)[0]
 
         estimate = self._ledger.estimate()
-        self._ledger.peek_sync(lambda tx: _good(tx, estimate, secret, ("token", "link")))  # reject without a write
+        self._ledger.peek_sync(lambda tx: _valid_row(tx, estimate, secret, ("token", "link")))  # reject without a write
         return self._ledger.transact_sync(operation, "operator")
 
     def sign_out(self, secret: str) -> None:
@@ -196,7 +198,7 @@ class Tokens:
         """
         now = self._ledger.estimate()
         kinds = ("token",) if source == "api" else ("session",)
-        _, _, name, role, *limits, _, _ = self._ledger.peek_sync(lambda tx: _good(tx, now, secret, kinds))
+        _, _, name, role, *limits, _, _ = self._ledger.peek_sync(lambda tx: _valid_row(tx, now, secret, kinds))
         tenants, event_types = (None if text is None else frozenset(json.loads(text)) for text in limits)
         return Actor(name, Role.read(role), source, tenants, event_types)
 
@@ -227,7 +229,7 @@ def _insert(
     return secret, token_id
 
 
-def _good(tx: Tx, now: int, secret: str, kinds: Sequence[str]) -> Any:
+def _valid_row(tx: Tx, now: int, secret: str, kinds: Sequence[str]) -> Any:
     """Return the row for a currently valid secret, or raise :class:`Unauthenticated`."""
     rows = tx.rows(sql("token_find"), (_digest(secret),))
     if not rows or rows[0][1] not in kinds:

@@ -244,7 +244,7 @@ def _event(one: Event) -> dict[str, Any]:
         body = one.payload.encode() if isinstance(one.payload, str) else bytes(one.payload)
         carried = {"payload_base64": base64.b64encode(body).decode()}
     rest = {"event_type": one.event_type, "event_id": _key(one.event_id), "content_type": one.content_type}
-    return _said({**rest, **_whose(one), "occurred_at": _instant(one.occurred_at)}) | carried
+    return _without_none({**rest, **_ownership(one), "occurred_at": _instant(one.occurred_at)}) | carried
 
 
 def _job(one: JobSpec) -> dict[str, Any]:
@@ -254,14 +254,14 @@ def _job(one: JobSpec) -> dict[str, Any]:
         policy |= {name: f"{policy[name]}us" for name in _TIMES}
     when = {"delay": None if one.delay is None else f"{duration_us(one.delay, 'delay')}us", "at": _instant(one.at)}
     rest = {"handler": one.handler, "key": _key(one.key), "destination": one.destination, "priority": one.priority}
-    return _said({**rest, **_whose(one), **when, "policy": policy}) | {"payload": one.payload}
+    return _without_none({**rest, **_ownership(one), **when, "policy": policy}) | {"payload": one.payload}
 
 
-def _said(given: Mapping[str, Any]) -> dict[str, Any]:
+def _without_none(given: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in given.items() if value is not None}
 
 
-def _whose(one: Event | JobSpec) -> dict[str, Any]:
+def _ownership(one: Event | JobSpec) -> dict[str, Any]:
     return {"tenant": None if one.tenant == "default" else one.tenant, "scope": one.scope}
 
 

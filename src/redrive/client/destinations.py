@@ -153,11 +153,11 @@ class RemoteDestinations:
 
 def _changes(old: DestinationSettings, new: DestinationSettings) -> dict[str, Any]:
     """Return the changed settings in request format."""
-    before, after = _told(old), _told(new)
+    before, after = _encode_settings(old), _encode_settings(new)
     return {name: value for name, value in after.items() if value != before[name]}
 
 
-def _told(settings: DestinationSettings) -> dict[str, Any]:
+def _encode_settings(settings: DestinationSettings) -> dict[str, Any]:
     known = {"url": settings.url, "scope": settings.scope, "event_types": list(settings.event_types)}
     return {"credential_scope": None, **json.loads(settings.to_json()), **known}
 

@@ -52,14 +52,14 @@ class Http:
             raise ConfigError("the API token contains a non-ASCII or control character", param="token")
         self.where = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
         self._pool = Pool(self.where, timeout_s)
-        self._below = parts.path.rstrip("/") + BELOW
+        self._base_path = parts.path.rstrip("/") + BELOW
         self._headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
         self._patience_s = patience_s
 
     def get(self, path: str, **query: Any) -> Any:
         """Send a GET request and return the decoded body. Query values of None are omitted."""
         given = urlencode([(name, text) for name, value in query.items() for text in _texts(value)])
-        return self._ask("GET", quote(path) + (f"?{given}" if given else ""), None, repeat=True)
+        return self._request("GET", quote(path) + (f"?{given}" if given else ""), None, repeat=True)
 
     def pages(self, path: str, **query: Any) -> Iterator[Any]:
         """Yield every item of a paginated list."""
@@ -74,17 +74,17 @@ class Http:
     def post(self, path: str, body: Mapping[str, Any], *, repeat: bool = False, method: str = "POST") -> Any:
         """Send a JSON request and return the decoded body. ``repeat`` marks it as idempotent and safe to retry."""
         given = {name: value for name, value in body.items() if value is not None}
-        return self._ask(method, quote(path), canonical_json(given), repeat=repeat)
+        return self._request(method, quote(path), canonical_json(given), repeat=repeat)
 
     def close(self) -> None:
         """Close the idle connections. A later request opens a new one."""
         self._pool.close()
 
-    def _ask(self, method: str, path: str, body: bytes | None, *, repeat: bool) -> Any:
+    def _request(self, method: str, path: str, body: bytes | None, *, repeat: bool) -> Any:
         end = time.monotonic() + self._patience_s
         while True:
             try:
-                response = self._pool.request(method, self._below + path, body, self._headers)
+                response = self._pool.request(method, self._base_path + path, body, self._headers)
             except HTTPError as exc:
                 cause = exc.__cause__ or next((arg for arg in exc.args if isinstance(arg, Exception)), exc)
                 if not repeat or isinstance(cause, ssl.SSLCertVerificationError) or time.monotonic() >= end:

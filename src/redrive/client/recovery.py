@@ -20,7 +20,7 @@ from redrive.recovery.plans import Difference, Item, Pacing
 from redrive.recovery.preview import Selection, Survey
 from redrive.recovery.releases import Reason
 
-_LOOK_S: Final = 0.5
+_POLL_S: Final = 0.5
 
 
 def _chosen(selection: Selection) -> dict[str, Any]:
@@ -151,7 +151,7 @@ class RemoteReleases(_Redrives):
             if view.progress != before:
                 before, end = view.progress, time.monotonic() + wait_s
             settled = not view.progress.under_way and view.state is not State.RELEASING
-            if settled or time.monotonic() >= end or stop.wait(_LOOK_S):
+            if settled or time.monotonic() >= end or stop.wait(_POLL_S):
                 return view
 
 

@@ -26,7 +26,7 @@ from redrive.operations.audit_descriptions import REFUSED, Change
 __all__ = ["Audit", "AuditFilter", "ChainReport", "Change", "Checkpoint", "csv_lines"]
 
 _PAGE: Final = 500
-_LOOKED: Final = 10_000
+_SCAN_LIMIT: Final = 10_000
 AUDITED: Final = tuple(each.name for each in fields(AuditEntry))
 _FORMULAS: Final = tuple("=+-@\uff1d\uff0b\uff0d\uff20")
 """Characters that start a spreadsheet formula, including their full-width forms."""
@@ -72,9 +72,9 @@ class Audit:
     def lately(self, since: int) -> tuple[Count, int]:
         """Return the number of changes and of distinct actors since a Unix time in microseconds."""
         changes, people, looked, oldest = self._ledger.read_sync(
-            lambda tx: tx.rows(sql("audit_lately"), (since, REFUSED, ENGINE, _LOOKED))
+            lambda tx: tx.rows(sql("audit_lately"), (since, REFUSED, ENGINE, _SCAN_LIMIT))
         )[0]
-        return Count(changes, more=looked == _LOOKED and oldest >= since), people
+        return Count(changes, more=looked == _SCAN_LIMIT and oldest >= since), people
 
     def export(self, filters: AuditFilter | None = None) -> Iterator[AuditEntry]:
         """Stream the raw entries that match ``filters``, oldest first. Use :func:`csv_lines` to format them as CSV."""

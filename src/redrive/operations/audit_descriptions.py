@@ -13,7 +13,7 @@ from redrive.ledger.tables.audit import AuditEntry
 
 REFUSED: Final = "access.refused"
 """Audit action for a denied request. The entry's target is the attempted action."""
-_DID: Final = {
+_TEMPLATES: Final = {
     REFUSED: "was refused: {}",
     "destination.add": "added {}",
     "destination.change": "changed {}",
@@ -63,7 +63,7 @@ class Change(Record):
         """Describe an audit entry. ``names`` maps destination IDs to display names."""
         before, after = read(entry.before), read(entry.after)
         change = _INSTANT.sub(r"\1 \2Z", _changed(entry.action, before, after))
-        return cls(entry, _did(entry, names, before, after), _shortened(change))
+        return cls(entry, _summary(entry, names, before, after), _shortened(change))
 
     def as_dict(self) -> dict[str, Any]:
         """Return a JSON-serializable dict of the entry and its description, with ``before`` and ``after`` decoded."""
@@ -79,7 +79,7 @@ def read(text: str | None) -> Any:
         return text
 
 
-def _did(entry: AuditEntry, names: Mapping[str, str], before: Any, after: Any) -> str:
+def _summary(entry: AuditEntry, names: Mapping[str, str], before: Any, after: Any) -> str:
     noun, _, verb = entry.action.rpartition(".")
     target = entry.target
     if target.startswith(("dst_", "destination ")):
@@ -87,8 +87,8 @@ def _did(entry: AuditEntry, names: Mapping[str, str], before: Any, after: Any) -
         target = f"destination {names.get(name, name)}"
     if entry.action == "destination.change" and isinstance(after, dict) and _differing(before, after) == ["secrets"]:
         return f"rotated the secret of {target}"
-    if entry.action in _DID:
-        return _DID[entry.action].format(target)
+    if entry.action in _TEMPLATES:
+        return _TEMPLATES[entry.action].format(target)
     if noun == "redrive":
         return f"{_REPLAY_VERBS.get(verb, verb)} replay {target}"
     noun = noun.replace("_", " ")
@@ -109,7 +109,9 @@ def _changed(action: str, before: Any, after: Any) -> str:
     if isinstance(before, dict) and isinstance(after, dict):
         was, now = dict(_flat(before)), dict(_flat(after))
         differing = _differing(was, now)
-        return ", ".join(f"{name} {_told(name, was.get(name))} → {_told(name, now.get(name))}" for name in differing)
+        return ", ".join(
+            f"{name} {_format_value(name, was.get(name))} → {_format_value(name, now.get(name))}" for name in differing
+        )
     if before is None:
         return "" if after is None else _facts(after)
     return f"was {_facts(before)}" if after is None else f"{_facts(before)} → {_facts(after)}"
@@ -128,12 +130,12 @@ def _flat(facts: Mapping[str, Any]) -> Iterator[tuple[str, Any]]:
 
 def _facts(value: Any) -> str:
     if not isinstance(value, dict):
-        return _told("", value)
+        return _format_value("", value)
     said = ((name, one) for name, one in _flat(value) if one is False or one not in (None, [], "", 0))
-    return ", ".join(f"{name.removesuffix('_us')} {_told(name, one)}" for name, one in said)
+    return ", ".join(f"{name.removesuffix('_us')} {_format_value(name, one)}" for name, one in said)
 
 
-def _told(name: str, value: Any) -> str:
+def _format_value(name: str, value: Any) -> str:
     if isinstance(value, bool):
         return "yes" if value else "no"
     if value is None or value == []:
@@ -143,7 +145,7 @@ def _told(name: str, value: Any) -> str:
     if name == "digest":
         return str(value)[:12]
     if isinstance(value, list):
-        return ", ".join(_told(name, one) for one in value)
+        return ", ".join(_format_value(name, one) for one in value)
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 

@@ -72,7 +72,7 @@ class History:
                 TimelineEntry(at, what, f"{what.replace('_', ' ')}: {why}" + _until(until), {"reason": why})
                 for at, until, what, why in gates.history(tx, gate, MOST)
             ]
-            return sorted([*_decided(tx, destination_id, actor), *told], key=lambda each: each.at)
+            return sorted([*_audit_entries(tx, destination_id, actor), *told], key=lambda each: each.at)
 
         return self._ledger.read_sync(query)
 
@@ -80,10 +80,10 @@ class History:
         """Return a timeline of a destination's recent dead letters and replays."""
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            found, views = list(_died(tx, destination_id)), redrives.listed(tx, limit=LATELY)
+            found, views = list(_dead_letter_entries(tx, destination_id)), redrives.listed(tx, limit=LATELY)
             for view in views:
                 if any(group["destination"] == destination_id for group in view.shown.get("groups", ())):
-                    found += _decided(tx, view.id)
+                    found += _audit_entries(tx, view.id)
             if len(views) == LATELY:
                 text = f"only the latest {LATELY} replays were searched; see: redrive plan list"
                 found.append(TimelineEntry(views[-1].created_at, "cut", text, {"told": LATELY}))
@@ -105,7 +105,7 @@ class History:
                 for raw, state, why, at, _ in tx.rows(sql("redrive_items"), (view.number, 0, 0, MOST))
                 if state in _ENDED
             ]
-            told = sorted([*_decided(tx, view.id), *ended], key=lambda each: each.at)
+            told = sorted([*_audit_entries(tx, view.id), *ended], key=lambda each: each.at)
             if view.selected > MOST:
                 text = f"showing the first {MOST} of {view.selected:,} deliveries; see: redrive plan items {view.id}"
                 told.append(TimelineEntry(told[-1].at, "cut", text, {"told": MOST, "selected": view.selected}))
@@ -114,7 +114,7 @@ class History:
         return self._ledger.read_sync(query)
 
 
-def _decided(tx: Tx, target: str, actor: str = "library") -> Iterator[TimelineEntry]:
+def _audit_entries(tx: Tx, target: str, actor: str = "library") -> Iterator[TimelineEntry]:
     """Yield a target's audit entries, oldest first."""
     called = names.labels(tx, tenants_of(actor))
     for entry in reversed(search.search_audit(tx, AuditFilter(target=target), None, MOST).items):
@@ -125,7 +125,7 @@ def _decided(tx: Tx, target: str, actor: str = "library") -> Iterator[TimelineEn
         yield TimelineEntry(entry.at, entry.action, text, facts)
 
 
-def _died(tx: Tx, destination_id: str) -> Iterator[TimelineEntry]:
+def _dead_letter_entries(tx: Tx, destination_id: str) -> Iterator[TimelineEntry]:
     """Yield a destination's latest dead letters in any state, with a notice if the list is truncated."""
     page = search.search_dead(tx, DeadFilter(destination=destination_id, state=None), None, LATELY)
     if page.next is not None:

@@ -27,7 +27,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.history import BY_OPERATOR
 from redrive.ledger.tx import Tx
 
-_LOOK_S: Final = 0.05
+_POLL_S: Final = 0.05
 
 
 class Pausing:
@@ -181,7 +181,7 @@ class Pausing:
                     param="id",
                     hint="pass --wait 1m to hold the delivery when the attempt ends, or cancel the delivery",
                 )
-            time.sleep(_LOOK_S)
+            time.sleep(_POLL_S)
 
     def release(self, delivery_id: str, *, reason: str, actor: str = "library") -> bool:
         """Remove an operator's hold from a delivery.

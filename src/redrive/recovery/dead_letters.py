@@ -29,7 +29,7 @@ from redrive.recovery.preview import Selection, check_names, check_tenant, chose
 
 DISCARDED: Final = "discarded"
 CORRECTED: Final = "corrected"
-_AT_ONCE: Final = 500
+_BATCH_SIZE: Final = 500
 """Number of dead letters closed per transaction."""
 WorkOf = Callable[[DeliveryView, Any, Policy], Accept | Publish]
 """Function that builds a request to enqueue a delivery again with a new payload, for the same destination only."""
@@ -66,7 +66,7 @@ class Letters:
         Raises:
             NotFound: None of the listed deliveries is a dead letter, or a filter contains an unknown name.
         """
-        return self._ledger.read_sync(lambda tx: _look(tx, selection, actor))
+        return self._ledger.read_sync(lambda tx: _preview(tx, selection, actor))
 
     def discard(
         self,
@@ -107,7 +107,7 @@ class Letters:
                 append_audit(tx, now, actor, f"dead.{kind}", target, reason, None, after)
             return count
 
-        parts = (found[first : first + _AT_ONCE] for first in range(0, len(found), _AT_ONCE))
+        parts = (found[first : first + _BATCH_SIZE] for first in range(0, len(found), _BATCH_SIZE))
         return sum(self._ledger.transact_sync(partial(close, part=part), "operator") for part in parts)
 
     def correct(
@@ -137,7 +137,7 @@ class Letters:
         selection = Selection(deliveries=(delivery_id,))
 
         def operation(tx: Tx, now: int) -> str:
-            (number,) = _look(tx, selection, actor).numbers
+            (number,) = _preview(tx, selection, actor).numbers
             view = timeline.show(tx, timeline.find(tx, delivery_id))
             permit_work(actor, view.handler)  # a new payload needs the same permission as a new job
             applied = view.effect == Verdict.APPLIED
@@ -149,7 +149,7 @@ class Letters:
                     hint="a corrected delivery gets a new ID, so the receiver cannot deduplicate it; "
                     + (then if applied else "check with the receiver first, then pass --doubts-settled"),
                 )
-            made = self._take(tx, now, view, payload)
+            made = self._enqueue_correction(tx, now, view, payload)
             if not close_letters(tx, [number], (CORRECTED, now, made, str(actor), reason)):
                 raise Conflict(f"delivery {view.id} was replayed or closed by another request", param="id")
             append_audit(tx, now, actor, "dead.corrected", view.id, reason, None, json.dumps({"delivery": made}))
@@ -157,7 +157,7 @@ class Letters:
 
         return self._ledger.transact_sync(operation, "enqueue")
 
-    def _take(self, tx: Tx, now: int, view: DeliveryView, payload: Any) -> str:
+    def _enqueue_correction(self, tx: Tx, now: int, view: DeliveryView, payload: Any) -> str:
         order = self._work_of(view, payload, policy_of(tx, int(view.policy_version)))
         made: Sequence[Enqueued]
         if isinstance(order, Accept):
@@ -173,7 +173,7 @@ class Letters:
         return to_text("dlv", made[0].delivery_id)
 
 
-def _look(tx: Tx, selection: Selection, actor: str) -> Seen:
+def _preview(tx: Tx, selection: Selection, actor: str) -> Seen:
     permit(actor, Role.OPERATOR, "close dead letters")
     found: dict[int, int] = {}
     named: list[tuple[str, int, bool]] = []

@@ -39,7 +39,7 @@ _CHUNK: Final = 2000
 _ABANDONED: Final = HOUR
 """Age at which a partly written plan is assumed to belong to a crashed process."""
 _RESUME_FIRST: Final = "resume the paused work first; the replay's canary batch cannot be sent during a pause"
-_DIGEST: Final = 4
+_MIN_DIGEST_LENGTH: Final = 4
 """Minimum length of the digest prefix in an approval."""
 
 
@@ -285,7 +285,7 @@ class Plans:
             return tx.rows(sql("redrive_items"), (number, _letter(tx, number, named), int(more), limit + 1))
 
         if not (more.isascii() and more.isdecimal() and len(more) < 19):
-            raise _no_cursor()
+            raise _invalid_cursor()
         rows = self._ledger.read_sync(query)
         items = [
             Item(None if raw is None else to_text("dlv", bytes(raw)), state, why, at, bool(in_doubt))
@@ -354,8 +354,10 @@ class Plans:
                 raise Forbidden("approving a plan requires the approver role", param="actor")
             if is_same_person(actor, view.author):
                 raise Forbidden(f"{actor} created this plan, so a different user must approve it", param="actor")
-            if digest is not None and len(digest) < _DIGEST:
-                raise InvalidInput(f"the digest is too short; use at least {_DIGEST} characters", param="digest")
+            if digest is not None and len(digest) < _MIN_DIGEST_LENGTH:
+                raise InvalidInput(
+                    f"the digest is too short; use at least {_MIN_DIGEST_LENGTH} characters", param="digest"
+                )
             if digest is not None and not view.digest.startswith(digest.lower()):
                 raise Conflict("the digest does not match this plan", param="digest", hint="review the plan again")
             if view.approver is not None:
@@ -424,11 +426,11 @@ def _letter(tx: Tx, number: int, delivery: str) -> int:
     except (InvalidInput, NotFound):
         found = []
     if not found:
-        raise _no_cursor()
+        raise _invalid_cursor()
     return int(found[0][0])
 
 
-def _no_cursor() -> InvalidInput:
+def _invalid_cursor() -> InvalidInput:
     return InvalidInput("invalid cursor for this replay", param="after", hint="pass the previous page's next value")
 
 

@@ -183,7 +183,7 @@ def survey(ledger: Ledger, selection: Selection, actor: str, besides: int = 0, *
         InvalidInput: More than :data:`MOST` dead letters are eligible.
         Forbidden: The selection includes deliveries that the actor may not access.
     """
-    return ledger.read_sync(lambda tx: _Look(ledger, tx, selection, actor, besides, unpaused).survey())
+    return ledger.read_sync(lambda tx: _PreviewBuilder(ledger, tx, selection, actor, besides, unpaused).survey())
 
 
 def chosen(tx: Tx, selection: Selection) -> Iterator[list[tuple[int, DeadLetterView]]]:
@@ -240,7 +240,7 @@ def check_tenant(actor: str, letter: DeadLetterView | DeliveryView) -> None:
         raise Forbidden("the selection includes event types that you cannot access", param="event_type")
 
 
-class _Look:
+class _PreviewBuilder:
     """Builds a :class:`Survey` in one pass over the selected dead letters."""
 
     def __init__(self, ledger: Ledger, tx: Tx, selection: Selection, actor: str, besides: int, unpaused: bool) -> None:
@@ -298,11 +298,11 @@ class _Look:
         if self.versioned:
             for handler, version in self.tx.rows(sql("redrive_versions"), (int_array(self.tx, seqs),)):
                 self.failed_in.setdefault(handler, set()).add(version)
-        returns = self._returns(page)
+        returns = self._replay_counts(page)
         for seq, letter in page:
             self._add(seq, letter, returns.get(seq, letter.generation), elsewhere=seq in elsewhere)
 
-    def _returns(self, page: Sequence[tuple[int, DeadLetterView]]) -> dict[int, int]:
+    def _replay_counts(self, page: Sequence[tuple[int, DeadLetterView]]) -> dict[int, int]:
         """Count earlier replays of the deliveries that may have reached the replay limit.
 
         A replay does not count if it was halted or ended before the delivery was attempted.

@@ -36,7 +36,7 @@ from redrive.recovery.steps import LOOK_S, halt, set_state, step, take_back
 
 _LOCKED_S: Final = 1.0
 """How long a halt waits for deliveries that other transactions have locked."""
-_AGAIN_S: Final = 0.02
+_RETRY_S: Final = 0.02
 """Seconds between attempts to withdraw locked deliveries."""
 
 
@@ -75,7 +75,7 @@ class Releases:
             Forbidden: The caller is a job handler or lacks the operator role.
         """
         check_person()
-        self._check_mended(redrive_id, actor, attended)
+        self._check_fixed(redrive_id, actor, attended)
 
         def operation(tx: Tx, now: int) -> RedriveView:
             view = self._locked(tx, redrive_id, actor)
@@ -89,7 +89,7 @@ class Releases:
                     param="id",
                     hint=f"have another person run: redrive plan approve {view.id} --reason ...",
                 )
-            if not _as_planned(tx, view):
+            if not _matches_digest(tx, view):
                 raise Conflict(
                     "the plan's items do not match its digest", param="id", hint="reject the plan and create a new one"
                 )
@@ -160,7 +160,7 @@ class Releases:
         """
         locked, end = {one: seqs for one, seqs in stopped.items() if seqs}, time.monotonic() + _LOCKED_S
         while locked and time.monotonic() < end:
-            time.sleep(_AGAIN_S)
+            time.sleep(_RETRY_S)
             for one, seqs in list(locked.items()):
                 locked[one] = seqs & self._ledger.transact_sync(partial(take_back, redrive_id=one), "operator")
                 if not locked[one]:
@@ -190,7 +190,7 @@ class Releases:
         """
         check_person()
         check_reason(reason)
-        self._check_mended(redrive_id, actor, attended)
+        self._check_fixed(redrive_id, actor, attended)
 
         def operation(tx: Tx, now: int) -> RedriveView:
             view = self._locked(tx, redrive_id, actor)
@@ -288,7 +288,7 @@ class Releases:
 
         return self._ledger.read_sync(query)
 
-    def _check_mended(self, redrive_id: str, actor: str, attended: bool) -> None:
+    def _check_fixed(self, redrive_id: str, actor: str, attended: bool) -> None:
         now = self._ledger.estimate()
 
         def query(tx: Tx) -> None:
@@ -356,7 +356,7 @@ class Releases:
         return self._ledger.transact_sync(lambda tx, now: step(tx, now, redrive_id), "operator")
 
 
-def _as_planned(tx: Tx, view: RedriveView) -> bool:
+def _matches_digest(tx: Tx, view: RedriveView) -> bool:
     """Return whether the plan's items still match its digest.
 
     Return True if ledger retention has deleted an item, since the digest cannot be recomputed. This is safe because

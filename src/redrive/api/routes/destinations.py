@@ -188,11 +188,11 @@ class EventSchema:
 
 def list_schemas(caller: Caller, given: Paged) -> Listed[EventSchema]:
     """List the payload schemas of event types."""
-    found = (_told(name, schema) for name, schema in caller.app.destinations.schemas().items())
+    found = (_with_etag(name, schema) for name, schema in caller.app.destinations.schemas().items())
     return page_of(found, given, lambda one: one.event_type)
 
 
-def _told(event_type: str, schema: Any) -> EventSchema:
+def _with_etag(event_type: str, schema: Any) -> EventSchema:
     digest = hashlib.sha256(canonical_json(schema)).hexdigest()
     return EventSchema(event_type, schema, f'"{digest[:32]}"')
 
@@ -213,12 +213,12 @@ def set_schema(caller: Caller, given: NewSchema) -> EventSchema:
     detect concurrent changes.
     """
     _set_schema(caller, given.event_type, canonical_json(given.schema).decode(), given.reason)
-    return _told(given.event_type, given.schema)
+    return _with_etag(given.event_type, given.schema)
 
 
 def _set_schema(caller: Caller, event_type: str, schema: str | None, reason: str | None) -> None:
     found = caller.app.destinations.schemas().get(event_type)
-    check_match(caller, None if found is None else _told(event_type, found).etag, "the schema")
+    check_match(caller, None if found is None else _with_etag(event_type, found).etag, "the schema")
     current = ... if caller.if_match is None else found
     caller.app.destinations.set_schema(event_type, schema, actor=caller.actor, reason=reason, current=current)
 

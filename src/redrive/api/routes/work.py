@@ -101,7 +101,7 @@ async def publish_events(caller: Caller, given: NewEvents) -> Listed[PublishedEv
         with once(repeatable=not any(one.unique for one in given.events)):
             made = await caller.app.publish_many_async(events)
     except InvalidInput as exc:
-        raise _placed(exc, events, "events", lambda one: prepare_event(one, caller.app.max_payload_bytes)) from None
+        raise _with_index(exc, events, "events", lambda one: prepare_event(one, caller.app.max_payload_bytes)) from None
     return Listed([PublishedEvent(one.event_id, one.created, one.deliveries) for one in made])
 
 
@@ -220,7 +220,7 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> Listed[EnqueuedJob]:
         def check(one: JobSpec) -> object:
             return prepare_job(one, app.job_handlers.get(one.handler), unknown, most, lambda: caller.now)
 
-        raise _placed(exc, jobs, "jobs", check) from None
+        raise _with_index(exc, jobs, "jobs", check) from None
     return Listed([EnqueuedJob(one.delivery_id, one.created) for one in made])
 
 
@@ -239,7 +239,7 @@ def _each(given: Sequence[Any], name: str, make: Callable[[Any], T]) -> list[T]:
     return made
 
 
-def _placed(exc: InvalidInput, given: Sequence[T], name: str, check: Callable[[T], object]) -> InvalidInput:
+def _with_index(exc: InvalidInput, given: Sequence[T], name: str, check: Callable[[T], object]) -> InvalidInput:
     """Return the first invalid item's error with its index in ``param``, or ``exc`` if each item is valid alone."""
     for index, one in enumerate(given):
         try:
