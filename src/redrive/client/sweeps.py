@@ -1,4 +1,4 @@
-"""Cleanup sweeps, as :class:`redrive.cleanup.sweeps.Sweeps` has them. The server has the policies."""
+"""Cleanup sweeps over the REST API. Policies are defined on the server."""
 
 from __future__ import annotations
 
@@ -14,50 +14,50 @@ from redrive.client.records import record
 
 
 class RemoteSweeps:
-    """Methods block."""
+    """Blocking client for :class:`~redrive.cleanup.sweeps.Sweeps`, which documents the arguments."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     def check(self, policy: str | None = None) -> Sequence[Finding]:
-        """What the live schemas have that is in the way of policies, or good to know."""
+        """Check cleanup policies against the database schema and return errors and warnings."""
         return [record(Finding, one) for one in self._http.get("/sweeps/findings", policy=policy)["items"]]
 
     def plan(self, policy: str, at: datetime | None = None) -> Iterator[Due]:
-        """What a sweep would find, tenant by tenant."""
+        """Count each tenant's expired and held rows, without deleting anything."""
         found = self._http.pages("/sweeps/preview", policy=policy, at=_iso(at))
         return (record(Due, one) for one in found)
 
     def forecast(self, policy: str) -> Forecast:
-        """How long the policy's next sweep will take."""
+        """Estimate the duration of the policy's next sweep."""
         return record(Forecast, self._http.get("/sweeps/forecast", policy=policy))
 
     def run(self, policy: str, at: datetime | None = None, *, actor: str = "") -> SweepView:
-        """Admit a sweep; workers do the rest. For the same ``at`` it is the same sweep."""
+        """Start a sweep that deletes expired rows in the background. Idempotent for a given ``at``."""
         return record(SweepView, self._http.post("/sweeps", {"policy": policy, "at": _iso(at)}, repeat=at is not None))
 
     def latest(self, policy: str | None = None, limit: int = 100) -> Sequence[SweepView]:
-        """Sweeps, the latest first."""
+        """List sweeps, newest first."""
         return [record(SweepView, one) for one in self._http.get("/sweeps", policy=policy, limit=limit)["items"]]
 
     def show(self, sweep: str) -> SweepView:
-        """One sweep as it stands."""
+        """Return a sweep's current state."""
         return record(SweepView, self._http.get(f"/sweeps/{sweep}"))
 
     def tenants(self, sweep: str) -> Iterator[TenantView]:
-        """What became of each tenant's rows."""
+        """Yield a sweep's result for each tenant."""
         return (record(TenantView, one) for one in self._http.pages(f"/sweeps/{sweep}/tenants"))
 
     def verify(self, sweep: str) -> Proof:
-        """Whether the sweep's receipts are whole, and add up."""
+        """Verify a sweep's receipts and totals."""
         return record(Proof, self._http.get(f"/sweeps/{sweep}/proof"))
 
     def cancel(self, sweep: str, *, reason: str, actor: str = "") -> SweepView:
-        """End a sweep where it is: once this has returned, it deletes nothing more."""
+        """Cancel a sweep. It deletes no more rows after this call returns."""
         return record(SweepView, self._http.post(f"/sweeps/{sweep}/cancel", {"reason": reason}))
 
     def resume(self, sweep: str, *, reason: str | None = None, actor: str = "") -> SweepView:
-        """Go on with a sweep that was cancelled, whose admission was cut short, or whose policy was switched off."""
+        """Resume a sweep that was cancelled, only partly enqueued, or stopped by a disabled policy."""
         return record(SweepView, self._http.post(f"/sweeps/{sweep}/resume", {"reason": reason}))
 
 

@@ -1,4 +1,4 @@
-"""Schedules: when jobs are due, what became of it, and runs that somebody asks for. And cleanup sweeps."""
+"""Routes for schedules and cleanup sweeps."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ from redrive.scheduling.schedules import OccurrenceView, ScheduleView
 
 
 def list_schedules(caller: Caller, given: Paged) -> Listed[ScheduleView]:
-    """List schedules by name: when each is due next, and what became of its last run."""
+    """List schedules by name, with their next due time and last run."""
     return page_of(caller.app.schedules.list(), given, lambda one: one.name)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Occurrences:
-    """A schedule, and which of its due times."""
+    """Filters and pagination for a schedule's history."""
 
     schedule: str
     decision: Annotated[str | None, says("Only these: run, superseded, paused, ...")] = None
@@ -39,7 +39,7 @@ class Occurrences:
 
 
 def list_schedule_runs(caller: Caller, given: Occurrences) -> Listed[OccurrenceView]:
-    """Show what became of each due time of a schedule, the latest first: its run, or why it did not run."""
+    """List a schedule's due times, newest first, each with its run or the reason it was skipped."""
     before = None if given.after is None else utc_us(given.after)
     found = caller.app.schedules.history(given.schedule, decision=given.decision, limit=given.limit, before=before)
     return Listed(found, iso(found[-1].due_at) if len(found) == given.limit else None)
@@ -47,7 +47,7 @@ def list_schedule_runs(caller: Caller, given: Occurrences) -> Listed[OccurrenceV
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Run:
-    """A schedule, and the due time that it is to run for."""
+    """A request to run a schedule."""
 
     schedule: str
     at: Annotated[datetime | None, says("The due time that it is for; now, if it is not said")] = None
@@ -55,9 +55,9 @@ class Run:
 
 
 def run_schedule(caller: Caller, given: Run) -> OccurrenceView:
-    """Ask for one run; a worker starts it within seconds.
+    """Request a run of a schedule. A worker starts it within seconds.
 
-    With a due time it is safe to repeat: each runs once. So another scheduler can be the trigger.
+    The request is idempotent if `at` is set, so an external scheduler can safely trigger runs.
     """
     with once(repeatable=given.at is not None):
         return caller.app.schedules.run(given.schedule, given.at, reason=given.reason, actor=caller.actor)
@@ -65,7 +65,7 @@ def run_schedule(caller: Caller, given: Run) -> OccurrenceView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Backfill:
-    """A schedule, and the time whose missed runs are to be made up for."""
+    """A request to run a schedule's missed due times."""
 
     schedule: str
     since: datetime
@@ -75,13 +75,13 @@ class Backfill:
 
 @dataclass(frozen=True, slots=True)
 class Requested:
-    """How many runs were asked for."""
+    """The result of a backfill."""
 
     requested: int
 
 
 def backfill_schedule(caller: Caller, given: Backfill) -> Requested:
-    """Ask for a run of each due time in the past that has none, the oldest first."""
+    """Request a run for each missed due time in a past period, oldest first."""
     schedules = caller.app.schedules
     return Requested(
         schedules.backfill(given.schedule, given.since, given.until, reason=given.reason, actor=caller.actor)
@@ -90,27 +90,27 @@ def backfill_schedule(caller: Caller, given: Backfill) -> Requested:
 
 @dataclass(frozen=True, slots=True)
 class ScheduleDecision:
-    """A schedule, and why something is done to it."""
+    """A request to pause or remove a schedule."""
 
     schedule: str
     reason: Reason
 
 
 def pause_schedule(caller: Caller, given: ScheduleDecision) -> ScheduleView:
-    """Let no due time of a schedule run until it is resumed. What is running runs to its end."""
+    """Pause a schedule. Due times are skipped until it is resumed, and a run in progress finishes."""
     return caller.app.schedules.pause(given.schedule, reason=given.reason, actor=caller.actor)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScheduleResumption:
-    """A schedule that may go on."""
+    """A request to resume a schedule."""
 
     schedule: str
     reason: WhyNot = None
 
 
 def resume_schedule(caller: Caller, given: ScheduleResumption) -> ScheduleView:
-    """Let the coming due times run again. Those that came meanwhile do not, unless a backfill asks for them."""
+    """Resume a schedule. Due times missed during the pause run only if you backfill them."""
     return caller.app.schedules.resume(given.schedule, reason=given.reason, actor=caller.actor)
 
 
@@ -122,25 +122,25 @@ def remove_schedule(caller: Caller, given: ScheduleDecision) -> ScheduleView:
     return caller.app.schedules.remove(given.schedule, reason=given.reason, actor=caller.actor)
 
 
-# --- sweeps ------------------------------------------------------------------------------------------
+# Sweeps
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sweeps(Paged):
-    """Which sweeps."""
+    """Filters and pagination for listing sweeps."""
 
     policy: Annotated[str | None, says("Of this retention policy")] = None
 
 
 def list_sweeps(caller: Caller, given: Sweeps) -> Listed[SweepView]:
-    """List cleanup sweeps, the latest first."""
+    """List cleanup sweeps, newest first."""
     found = caller.app.sweeps.latest(given.policy, given.limit, after=given.after)
     return Listed(found, found[-1].id if len(found) == given.limit else None)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SweepPlan:
-    """A retention policy, and the time that ages are counted from."""
+    """A request to preview a sweep."""
 
     policy: str
     at: Annotated[datetime | None, says("Now, if it is not said")] = None
@@ -149,64 +149,64 @@ class SweepPlan:
 
 
 def preview_sweep(caller: Caller, given: SweepPlan) -> Listed[Due]:
-    """Count what a sweep would delete and what holds would keep, tenant by tenant. Deletes nothing."""
+    """Count each tenant's expired rows and those under a legal hold, without deleting anything."""
     found = list(islice(caller.app.sweeps.plan(given.policy, given.at, given.after), given.limit))
     return Listed(found, found[-1].tenant if len(found) == given.limit else None)
 
 
 @dataclass(frozen=True, slots=True)
 class OnePolicy:
-    """A retention policy."""
+    """A request that identifies a cleanup policy."""
 
     policy: str
 
 
 def forecast_sweep(caller: Caller, given: OnePolicy) -> Forecast:
-    """Say how long a policy's next sweep will take, what bounds it, and how long its schedule leaves it."""
+    """Estimate the duration and bottleneck of a policy's next sweep."""
     return caller.app.sweeps.forecast(given.policy)
 
 
 @dataclass(frozen=True, slots=True)
 class SomePolicy:
-    """A retention policy, or all of them."""
+    """A request for one cleanup policy or all of them."""
 
     policy: str | None = None
 
 
 def check_policies(caller: Caller, given: SomePolicy) -> Listed[Finding]:
-    """Look for what is in a retention policy's way: missing indexes, cascades, types, triggers. Changes nothing."""
+    """Check cleanup policies for problems with indexes, cascades, column types and triggers. Read-only."""
     return Listed(caller.app.sweeps.check(given.policy))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewSweep:
-    """A retention policy to clean up by."""
+    """A request to start a sweep."""
 
     policy: str
     at: Annotated[datetime | None, says("The time that it is named after: each has one sweep")] = None
 
 
 def run_sweep(caller: Caller, given: NewSweep) -> SweepView:
-    """Begin a sweep; workers do it. With a time it is safe to repeat."""
+    """Start a sweep that deletes expired rows in the background. The request is idempotent if `at` is set."""
     with once(repeatable=given.at is not None):
         return caller.app.sweeps.run(given.policy, given.at, actor=caller.actor)
 
 
 @dataclass(frozen=True, slots=True)
 class OneSweep:
-    """A sweep, as notes:2026-08-21T02:00Z."""
+    """A request that identifies a sweep."""
 
     sweep: str
 
 
 def show_sweep(caller: Caller, given: OneSweep) -> SweepView:
-    """Show one sweep as it stands."""
+    """Get a sweep's current state."""
     return caller.app.sweeps.show(given.sweep)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SweepTenants:
-    """A sweep, and which page of its tenants."""
+    """Pagination for a sweep's tenants."""
 
     sweep: str
     after: Annotated[str | None, says("What the page before gave as next")] = None
@@ -214,39 +214,39 @@ class SweepTenants:
 
 
 def list_sweep_tenants(caller: Caller, given: SweepTenants) -> Listed[TenantView]:
-    """Show what a sweep did with each tenant's rows."""
+    """List a sweep's results by tenant."""
     found = list(islice(caller.app.sweeps.tenants(given.sweep, given.after), given.limit))
     return Listed(found, found[-1].tenant if len(found) == given.limit else None)
 
 
 def verify_sweep(caller: Caller, given: OneSweep) -> Proof:
-    """Recompute a sweep's chained receipts. The digest, kept elsewhere, shows that none was changed since."""
+    """Verify the hash chain of a sweep's receipts. Store the digest elsewhere to detect later changes."""
     return caller.app.sweeps.verify(given.sweep)
 
 
 @dataclass(frozen=True, slots=True)
 class SweepDecision:
-    """A sweep, and why something is done to it."""
+    """A request for an audited action on a sweep."""
 
     sweep: str
     reason: Reason
 
 
 def cancel_sweep(caller: Caller, given: SweepDecision) -> SweepView:
-    """End a sweep where it is: once this has answered, it deletes nothing more."""
+    """Cancel a sweep. It deletes no more rows after this request returns."""
     return caller.app.sweeps.cancel(given.sweep, reason=given.reason, actor=caller.actor)
 
 
 @dataclass(frozen=True, slots=True)
 class SweepResumption:
-    """A sweep that may go on."""
+    """A request to resume a sweep."""
 
     sweep: str
     reason: WhyNot = None
 
 
 def resume_sweep(caller: Caller, given: SweepResumption) -> SweepView:
-    """Go on with a sweep that was cancelled, whose admission was cut short, or whose policy was switched off."""
+    """Resume a sweep that was cancelled, only partly enqueued, or stopped by a disabled policy."""
     return caller.app.sweeps.resume(given.sweep, reason=given.reason, actor=caller.actor)
 
 
