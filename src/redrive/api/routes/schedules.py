@@ -33,8 +33,8 @@ class Occurrences:
     """Filters and pagination for a schedule's history."""
 
     schedule: str
-    decision: Annotated[str | None, says("Only these: run, superseded, paused, ...")] = None
-    after: Annotated[datetime | None, says("What the page before gave as next")] = None
+    decision: Annotated[str | None, says("Filter by decision, such as `run`, `superseded` or `paused`.")] = None
+    after: Annotated[datetime | None, says("Pagination cursor: the `next` value of the previous page.")] = None
     limit: Limit = 20
 
 
@@ -50,7 +50,7 @@ class Run:
     """A request to run a schedule."""
 
     schedule: str
-    at: Annotated[datetime | None, says("The due time that it is for; now, if it is not said")] = None
+    at: Annotated[datetime | None, says("Due time of the run. Defaults to now.")] = None
     reason: WhyNot = None
 
 
@@ -68,8 +68,8 @@ class Backfill:
     """A request to run a schedule's missed due times."""
 
     schedule: str
-    since: datetime
-    until: Annotated[datetime, says("The time before which it ends")]
+    since: Annotated[datetime, says("Inclusive start of the period to backfill.")]
+    until: Annotated[datetime, says("Exclusive end of the period to backfill.")]
     reason: WhyNot = None
 
 
@@ -129,7 +129,7 @@ def remove_schedule(caller: Caller, given: ScheduleDecision) -> ScheduleView:
 class Sweeps(Paged):
     """Filters and pagination for listing sweeps."""
 
-    policy: Annotated[str | None, says("Of this retention policy")] = None
+    policy: Annotated[str | None, says("Filter by cleanup policy name.")] = None
 
 
 def list_sweeps(caller: Caller, given: Sweeps) -> Listed[SweepView]:
@@ -143,9 +143,9 @@ class SweepPlan:
     """A request to preview a sweep."""
 
     policy: str
-    at: Annotated[datetime | None, says("Now, if it is not said")] = None
-    after: Annotated[str | None, says("What the page before gave as next")] = None
-    limit: Annotated[int, says("How many tenants at most", minimum=1, maximum=1000)] = 1000
+    at: Annotated[datetime | None, says("Time from which row ages are measured. Defaults to now.")] = None
+    after: Annotated[str | None, says("Pagination cursor: the `next` value of the previous page.")] = None
+    limit: Annotated[int, says("Maximum number of tenants to return.", minimum=1, maximum=1000)] = 1000
 
 
 def preview_sweep(caller: Caller, given: SweepPlan) -> Listed[Due]:
@@ -170,7 +170,7 @@ def forecast_sweep(caller: Caller, given: OnePolicy) -> Forecast:
 class SomePolicy:
     """A request for one cleanup policy or all of them."""
 
-    policy: str | None = None
+    policy: Annotated[str | None, says("Cleanup policy to check. Defaults to all policies.")] = None
 
 
 def check_policies(caller: Caller, given: SomePolicy) -> Listed[Finding]:
@@ -183,7 +183,7 @@ class NewSweep:
     """A request to start a sweep."""
 
     policy: str
-    at: Annotated[datetime | None, says("The time that it is named after: each has one sweep")] = None
+    at: Annotated[datetime | None, says("Due time that identifies the sweep. Defaults to now.")] = None
 
 
 def run_sweep(caller: Caller, given: NewSweep) -> SweepView:
@@ -209,7 +209,7 @@ class SweepTenants:
     """Pagination for a sweep's tenants."""
 
     sweep: str
-    after: Annotated[str | None, says("What the page before gave as next")] = None
+    after: Annotated[str | None, says("Pagination cursor: the `next` value of the previous page.")] = None
     limit: Limit = 50
 
 
