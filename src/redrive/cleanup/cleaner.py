@@ -67,7 +67,7 @@ def not_here(ledger: Ledger, context: Context, error: Retry, why: str) -> Retry:
     ``error``
     and eventually becomes a dead letter.
     """
-    _log.warning("%s: %s; another worker may do it", context.delivery_id, why)
+    _log.warning("%s: %s; leaving the delivery to another worker", context.delivery_id, why)
     now = ledger.estimate()
     attempts = ledger.read_sync(lambda tx: timeline.attempts(tx, timeline.find(tx, context.delivery_id)))
     began = next((one.started_at for one in attempts if one.generation == context.generation), now)
@@ -98,7 +98,9 @@ class Cleaner:
             problem = exc.message
         except Undone:
             done = "changed" if policy.anonymise else "deleted"
-            problem = f"rows of {policy.table} stay as they are though they were {done}: does a trigger keep them?"
+            problem = (
+                f"rows of {policy.table} are intact after being {done}; check for a trigger that reverts the change"
+            )
         except sa.exc.DBAPIError as exc:
             if (constraint := refusal(exc)) is not None:
                 self._note(target, context, constraint)
@@ -117,7 +119,9 @@ class Cleaner:
         whole, chosen, deleted = False, 0, 0  # for the current pass; whole: it began at the first row
         while True:
             if not context.holds_lease():
-                _log.warning("%s: its lease may be lost; another attempt goes on", context.delivery_id)
+                _log.warning(
+                    "%s: stopping because the lease may have expired; the next attempt will resume", context.delivery_id
+                )
                 raise Retry
             self._look(context, target, policy)
             began = time.monotonic()
@@ -161,7 +165,7 @@ class Cleaner:
         with target.reading() as db:
             found = worry(db, policy)
         if found is not None:
-            _log.warning("%s waits: %s", policy.name, found)
+            _log.warning("cleanup policy %s is postponed: %s", policy.name, found)
             self._note(target, context, found)
             raise Postponed(WAIT)
         self._look_at[policy.name] = time.monotonic() + LOOK_S
@@ -181,7 +185,7 @@ class Cleaner:
             except NoPartition:
                 raise self._unknown(context, target, sweep) from None
             except NotDone:
-                problem = "the policy's function left rows that it was to do away with"
+                problem = "the policy's function did not remove all the rows that it was given"
                 self._note(target, context, problem)
                 raise Refused(Category.POLICY, problem) from None
             except sa.exc.DBAPIError as exc:
@@ -195,7 +199,7 @@ class Cleaner:
         """Return the exception for a delivery that has no partition."""
         with target.reading() as db:
             if db.execute(sa.select(SWEEP.c.sweep).where(SWEEP.c.sweep == sweep)).first() is None:
-                return not_here(self._ledger(), context, UnknownSweep(), f"the swept database does not know {sweep}")
+                return not_here(self._ledger(), context, UnknownSweep(), f"sweep {sweep} is not in the swept database")
         return NoOp("the sweep was cancelled and resumed, and another delivery has this partition")
 
     def _note(self, target: Target, context: Context, problem: str) -> None:

@@ -236,7 +236,7 @@ def hold_version(db: Connection, holds: Holds | None, tenant: str) -> int | None
         return None
     if missing:
         raise ConfigError(
-            f"{holds.table} lacks the triggers that keep a sweep from overtaking a hold",
+            f"{holds.table} lacks the triggers that make a sweep wait for new holds",
             param="cleanup",
             hint="run: redrive retention install; until then nothing is deleted",
         )

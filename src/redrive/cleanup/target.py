@@ -50,10 +50,10 @@ def explained() -> Iterator[None]:
         yield
     except sa.exc.DBAPIError as exc:
         words = str(exc.orig).partition("\n")[0]
-        hint = "nothing was deleted by this; the database is the ledger's own, if the policy names no other"
+        hint = "nothing was deleted; check the policy's database option, which defaults to the ledger's database"
         if in_the_way(exc):
-            hint = "somebody else uses the table: try again later"
-        raise SweptDatabaseError(f"the swept database says: {words}", param="cleanup", hint=hint) from exc
+            hint = "the table is locked or busy; try again later"
+        raise SweptDatabaseError(f"error from the swept database: {words}", param="cleanup", hint=hint) from exc
 
 
 class Turn:
@@ -278,11 +278,11 @@ def refusal(exc: sa.exc.DBAPIError) -> str | None:
     """Describe the violated constraint, or return None for any other kind of error."""
     original: Any = exc.orig
     if isinstance(original, sqlite3.IntegrityError):
-        return "another table refers to one of them" if "FOREIGN KEY" in str(original) else str(original)
+        return "another table references an expired row" if "FOREIGN KEY" in str(original) else str(original)
     if (_state(exc) or "")[:2] != "23":
         return None
     table, constraint = original.diag.table_name or "a table", original.diag.constraint_name or original.sqlstate
-    return f"{table} {'refers to one of them' if _state(exc) == '23503' else 'refuses it'} ({constraint})"
+    return f"{table} {'references an expired row' if _state(exc) == '23503' else 'rejects the change'} ({constraint})"
 
 
 def error_summary(exc: sa.exc.DBAPIError) -> str:
