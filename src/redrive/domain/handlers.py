@@ -24,3 +24,8 @@ def runs_user_code(handler: str) -> bool:
 def has_registered_destinations(handler: str) -> bool:
     """Return whether a handler's destinations are registered with settings, rather than free-form labels."""
     return handler == WEBHOOK
+
+
+def cleanup_slots(slots: int) -> int:
+    """Return how many of a worker's slots sweep partitions may use. A partition can run for hours."""
+    return max(1, slots * 3 // 4)

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from redrive.domain.delivery import Closing, Lease
-from redrive.domain.handlers import runs_user_code
+from redrive.domain.handlers import CLEANUP, cleanup_slots, runs_user_code
 from redrive.domain.ports import Claimed, Extended, Grant, Handler, Mechanism, Reaped, Wants, WorkLedger
 from redrive.errors import LedgerVersion, RedriveError
 from redrive.process.threads import to_daemon_thread
@@ -106,6 +106,7 @@ class Worker:
             handlers,
             close=self._close,
             emptied=self._emptied,
+            ended=self._ended,
             renew=self._renew,
             random=random,
             account=account,
@@ -121,6 +122,7 @@ class Worker:
         self._failed: BaseException | None = None
         self._claiming: asyncio.Task[None] | None = None
         self._asked: _Asked | None = None
+        self._limits_cleanup = CLEANUP in handlers and len(handlers) > 1
         self._lanes = Lanes(settings.retry_share)
         self.burst = Burst(ledger, self._routes, None)
         self.retired = False
@@ -258,10 +260,21 @@ class Worker:
             return None
         wanted, without = self._slots.for_others()
         routes = self._routes if self._slots.handlers + wanted <= self._settings.slots else self._spare_routes
-        return self._send_claim(wanted, self._slots.stuck.claimable(routes), without, spare=True) if wanted else None
+        return self._send_claim(wanted, self._within_limits(routes), without, spare=True) if wanted else None
 
     def _claimable(self) -> Sequence[tuple[str, int]]:
-        return self._slots.stuck.claimable(self._routes)
+        return self._within_limits(self._routes)
+
+    def _within_limits(self, routes: Sequence[tuple[str, int]]) -> Sequence[tuple[str, int]]:
+        """Return the routes whose handlers may start another attempt on this worker."""
+        if self._limits_cleanup and not self._cleanup_room():
+            routes = tuple(route for route in routes if route[0] != CLEANUP)
+        return self._slots.stuck.claimable(routes)
+
+    def _cleanup_room(self) -> int:
+        """Return how many more sweep partitions can start while leaving slots and threads for other handlers."""
+        limit = cleanup_slots(min(self._settings.slots, self._settings.thread_limit))
+        return max(0, limit - sum(entry.lease.handler == CLEANUP for entry in self._slots.held()))
 
     def _ask_ahead(self, beginning: int) -> None:
         """Send the next claim before starting ``beginning`` leases, so that it overlaps with their execution."""
@@ -276,6 +289,8 @@ class Worker:
         *,
         spare: bool = False,
     ) -> _Asked:
+        if self._limits_cleanup and (room := self._cleanup_room()):
+            wanted = min(wanted, room)  # the claim could return nothing but partitions
         self._asked = _Asked(asyncio.create_task(self._receive(wanted, routes, without)), wanted, spare)
         return self._asked
 
@@ -299,6 +314,10 @@ class Worker:
 
     def _close(self, closing: Closing) -> None:
         self._closer.add(closing)
+
+    def _ended(self, lease: Lease) -> None:
+        if lease.handler == CLEANUP:
+            self._mechanism.hint()  # partitions may have been excluded from the last claim
 
     def _renew(self) -> None:
         self._heartbeat.renew()

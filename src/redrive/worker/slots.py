@@ -57,6 +57,7 @@ class Slots:
         random: Callable[[], float],
         account: Account | None,
         spare: int = 0,
+        ended: Callable[[Lease], None] = lambda lease: None,
     ) -> None:
         self._count = count
         self._spare = spare
@@ -64,6 +65,7 @@ class Slots:
         self._handlers = dict(handlers)
         self._close = close
         self._emptied = emptied
+        self._ended = ended
         self._renew = renew
         self._renewal: asyncio.Task[None] | None = None
         self._random = random
@@ -166,6 +168,7 @@ class Slots:
         self.running.pop((entry.seq, entry.fence), None)
         self.stuck.entries.pop(entry, None)
         self.freed.set()
+        self._ended(entry.lease)
         if not self.running:
             self._emptied()
 
