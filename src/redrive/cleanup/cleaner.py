@@ -27,6 +27,10 @@ LEAST: Final = 50
 """The usual minimum batch size, so that fixed costs such as network latency do not shrink batches to one row."""
 FIRST: Final = 1000
 """The size of a policy's first batch."""
+FIRST_FUNCTION: Final = 10
+"""The size of the first batch for a policy's ``function``, which may call a slow service for each row."""
+SLOW_S: Final = 2.0
+"""Batches shrink below :data:`LEAST` rows if they would otherwise take longer than this."""
 BATCH_S: Final = 0.25
 """The target duration of a batch."""
 REST: Final = 0.02
@@ -73,6 +77,12 @@ def not_here(ledger: Ledger, context: Context, error: Retry, why: str) -> Retry:
     began = next((one.started_at for one in attempts if one.generation == context.generation), now)
     wait_us = left_to_others(began, now)
     return error if wait_us is None else Postponed(timedelta(microseconds=wait_us), alone=True)
+
+
+def next_size(size: int, took_s: float, most: int) -> int:
+    """Return the size of the next batch, after ``size`` rows took ``took_s``."""
+    affordable = int(size * SLOW_S / max(took_s, 0.001))
+    return max(1, min(resized(size, took_s, BATCH_S, LEAST, most), 2 * size, affordable))
 
 
 class Cleaner:
@@ -136,9 +146,7 @@ class Cleaner:
                 if whole and chosen and not deleted:
                     raise Undone
                 whole, chosen, deleted = True, 0, 0
-            took = time.monotonic() - began
-            self._sizes[policy.name] = resized(self._size(policy), took, BATCH_S, LEAST, policy.batch)
-            time.sleep(REST * took)
+            time.sleep(REST * (time.monotonic() - began))
 
     def _narrow(self, target: Target, policy: RetentionPolicy, sweep: str) -> None:
         """Move the sweep's cutoff back if the retention period has been lengthened.
@@ -172,7 +180,8 @@ class Cleaner:
 
     def _size(self, policy: RetentionPolicy) -> int:
         """Return the size of the next batch."""
-        return min(self._sizes.get(policy.name, FIRST), policy.batch)
+        first = FIRST if policy.function is None else FIRST_FUNCTION
+        return min(self._sizes.get(policy.name, first), policy.batch)
 
     def _batch(self, context: Context, target: Target, policy: RetentionPolicy, sweep: str) -> Batch:
         """Run one batch, retrying at half the size after a lock conflict or timeout."""
@@ -181,7 +190,9 @@ class Cleaner:
             size = self._size(policy)
             try:
                 with target.writing(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
-                    return take(db, rows, policy, context.delivery_id, context.fence, size, self._ledger().estimate)
+                    began = time.monotonic()
+                    batch = take(db, rows, policy, context.delivery_id, context.fence, size, self._ledger().estimate)
+                    took = time.monotonic() - began
             except NoPartition:
                 raise self._unknown(context, target, sweep) from None
             except NotDone:
@@ -193,6 +204,10 @@ class Cleaner:
                     raise
                 self._sizes[policy.name] = max(1, size // 2)
                 time.sleep(0.1 * tries)
+            else:
+                if batch.chosen == size or (batch.chosen and took > SLOW_S):  # a quick partial batch says little
+                    self._sizes[policy.name] = next_size(batch.chosen, took, policy.batch)
+                return batch
         raise AssertionError("the last try raises")
 
     def _unknown(self, context: Context, target: Target, sweep: str) -> NoOp | Retry:

@@ -3,13 +3,18 @@
 The tables record what each sweep was authorised to delete and what it deleted. They are in the swept database so that
 they commit together with the deletions. Times are microseconds since the Unix epoch.
 
+On PostgreSQL they are created in a separate schema, which migration tools ignore. Names stay unqualified and each
+transaction appends that schema to its search path, so tables installed in the application's schema are found first.
+
 The guard is a per-tenant lock that serialises placing a legal hold with deleting rows.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+import logging
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from functools import cache
 from importlib.resources import files
 from typing import Any, Final
@@ -29,6 +34,7 @@ _INSTALLING: Final = 0x72656472_73776565
 EVERY_TENANT: Final = ""
 """The guard's tenant name for holds that apply to all tenants."""
 _ours: Final = MetaData()
+_log = logging.getLogger("redrive.cleanup")
 
 
 def _column(name: str, kind: Any, **more: Any) -> Column[Any]:
@@ -118,9 +124,12 @@ RECEIPT: Final = Table(
 
 @cache
 def statement(name: str, dialect: Dialect = "postgres") -> sa.TextClause:
-    """Load a statement from ``sql/``, expanding ``{lacking}`` to the fragment of that name."""
+    """Load a statement from ``sql/``, expanding the fragments ``{lacking}`` and ``{own_schema}``."""
     texts = read(files("redrive.cleanup") / "sql", dialect)
-    return sa.text(texts[name].replace("{lacking}", texts.get("lacking", "")))
+    text = texts[name]
+    for fragment in ("lacking", "own_schema"):
+        text = text.replace(f"{{{fragment}}}", texts.get(fragment, ""))
+    return sa.text(text)
 
 
 def install(db: Connection, holds: Iterable[Holds]) -> None:
@@ -128,17 +137,80 @@ def install(db: Connection, holds: Iterable[Holds]) -> None:
     dialect = dialect_of(db)
     if dialect == "postgres":
         db.execute(sa.select(sa.func.pg_advisory_xact_lock(_INSTALLING)))
-    _ours.create_all(db)
+        schema = _prepare_schema(db)
+        with _creating_in(db, schema):
+            _ours.create_all(db)
+        # Replace an existing function in place, because the installed triggers refer to it.
+        with _creating_in(db, db.scalar(statement("function_schema")) or schema):
+            db.execute(statement("guard_function"))
+    else:
+        _ours.create_all(db)
     for table, column in _missing(db):
         names = {"table": table.name, "column": column.name, "type": column.type.compile(db.dialect)}
         db.execute(sa.text(db.execute(statement("add_column", dialect), names).scalar_one()))
-    if dialect == "postgres":
-        db.execute(statement("guard_function"))
     for one in holds:
         check_holds(db, one)
         for (command,) in db.execute(statement("guard_triggers", dialect), _trigger_parameters(one, dialect)).all():
             db.execute(sa.text(command))
         _count(db, one)
+
+
+def _prepare_schema(db: Connection) -> str:
+    """Return the quoted name of the schema for redrive's tables, creating it for a new installation."""
+    found = db.execute(statement("install_schemas")).one()
+    if found.installed is not None:
+        return str(found.installed)
+    if found.current is None:
+        raise ConfigError("the search_path contains no usable schema", param="database", hint="add your tables' schema")
+    _check_schema_access(db)
+    if not found.present:
+        if not found.may_create:
+            _log.warning(
+                "this role cannot create the schema %s, so the redrive_* tables are installed in %s;"
+                " exclude them from generated migrations",
+                found.separate,
+                found.current,
+            )
+            return str(found.current)
+        db.execute(sa.schema.CreateSchema(quoted_name(found.separate, False)))
+    return str(found.separate)
+
+
+def _check_schema_access(db: Connection) -> None:
+    """Raise :class:`ConfigError` if the role cannot use redrive's schema. The search path skips it silently."""
+    if dialect_of(db) == "postgres" and (denied := db.execute(statement("denied_schema")).first()):
+        on = f"SCHEMA {denied.schema} TO {denied.role}"
+        hint = f"GRANT USAGE ON {on}; GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN {on}"
+        raise ConfigError(f"role {denied.role} cannot access the schema {denied.schema}", param="cleanup", hint=hint)
+
+
+@contextmanager
+def _creating_in(db: Connection, schema: str) -> Iterator[None]:
+    path = db.scalar(sa.select(sa.func.current_setting("search_path")))
+    with _setting(db, "search_path", f"{schema}, {path}"):
+        yield
+
+
+@contextmanager
+def _setting(db: Connection, name: str, value: str) -> Iterator[None]:
+    """Change a PostgreSQL setting within a block. After an error, the rollback restores it."""
+    previous = db.scalar(sa.select(sa.func.current_setting(name)))
+    db.execute(sa.select(sa.func.set_config(name, value, True)))
+    yield
+    db.execute(sa.select(sa.func.set_config(name, previous, True)))
+
+
+@contextmanager
+def keeping_locks(db: Connection) -> Iterator[None]:
+    """Keep the batch's locks while the application's code runs, since that code cannot be interrupted.
+
+    PostgreSQL would release them on an idle timeout, and as soon as a statement fails outside a savepoint.
+    """
+    if dialect_of(db) == "sqlite":
+        yield
+        return
+    with _setting(db, "idle_in_transaction_session_timeout", "0"), db.begin_nested():
+        yield
 
 
 def own_time(db: Connection) -> int:
@@ -193,6 +265,7 @@ def add_partitions(db: Connection, rows: list[dict[str, Any]]) -> None:
 def check_installed(db: Connection) -> None:
     """Raise :class:`ConfigError` unless redrive's tables are installed and up to date."""
     for table, column in _missing(db)[:1]:
+        _check_schema_access(db)
         what = f"table {table.name}" if column is next(iter(table.c)) else f"column {table.name}.{column.name}"
         raise ConfigError(f"the swept database has no {what}", param="cleanup", hint="run: redrive retention install")
 

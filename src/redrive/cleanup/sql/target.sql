@@ -28,9 +28,21 @@ BEGIN
     locked := CAST(coalesce(nullif(current_setting('redrive.locked', true), ''), '{}') AS text[]);
     locked := ARRAY(SELECT DISTINCT unnest(locked || names) LIMIT 101);
     PERFORM set_config('redrive.locked', CAST(locked AS text), true);
-    PERFORM pg_advisory_xact_lock(hashtextextended('redrive tenant ' || name, 0))
-    FROM unnest(CASE WHEN cardinality(locked) > 100 THEN ARRAY[''] ELSE names END) WITH ORDINALITY AS one (name, place)
-    ORDER BY place;
+    -- A batch may be waiting for a row that this transaction has locked. If PostgreSQL reports that deadlock here, wait
+    -- again: the batch's lock timeout expires before the next check. A deadlock that persists is not with a batch.
+    FOR tries_left IN REVERSE 4..0 LOOP
+        BEGIN
+            PERFORM pg_advisory_xact_lock(hashtextextended('redrive tenant ' || name, 0))
+            FROM unnest(CASE WHEN cardinality(locked) > 100 THEN ARRAY[''] ELSE names END)
+                WITH ORDINALITY AS one (name, place)
+            ORDER BY place;
+            EXIT;
+        EXCEPTION WHEN deadlock_detected THEN
+            IF tries_left = 0 THEN
+                RAISE;
+            END IF;
+        END;
+    END LOOP;
     INSERT INTO redrive_hold_change (tenant, changes) SELECT name, 1 FROM unnest(names) AS name;
     RETURN NULL;
 END $$
@@ -156,7 +168,31 @@ SELECT * FROM json_populate_recordset(CAST(NULL AS redrive_partition), CAST(:row
 SELECT set_config('lock_timeout', :lock, true), set_config('statement_timeout', :statement, true),
     set_config('idle_in_transaction_session_timeout', :idle, true), set_config('jit', 'off', true),
     set_config('row_security', 'off', true), set_config('timezone', 'UTC', true),
-    set_config('datestyle', 'ISO, YMD', true)
+    set_config('datestyle', 'ISO, YMD', true),
+    set_config('search_path', concat_ws(', ', nullif(current_setting('search_path'), ''), (
+        SELECT string_agg({own_schema}, ', ' ORDER BY place)
+        FROM unnest(current_schemas(false)) WITH ORDINALITY AS path (name, place)
+    )), true)
+
+-- name: own_schema (postgres)
+-- A fragment: redrive's schema for the application schema `name`. Applications in different schemas of one database
+-- must not share tables, because their sweep IDs can collide.
+quote_ident('redrive_cleanup' || coalesce('_' || nullif(name, 'public'), ''))
+
+-- name: install_schemas (postgres)
+SELECT
+    (SELECT CAST(CAST(relnamespace AS regnamespace) AS text) FROM pg_class WHERE oid = to_regclass('redrive_sweep'))
+        AS installed,
+    quote_ident(name) AS current, {own_schema} AS separate, to_regnamespace({own_schema}) IS NOT NULL AS present,
+    has_database_privilege(current_database(), 'CREATE') AS may_create
+FROM current_schema() AS name
+
+-- name: function_schema (postgres)
+SELECT CAST(CAST(pronamespace AS regnamespace) AS text) FROM pg_proc WHERE oid = to_regproc('redrive_guard_tenants')
+
+-- name: denied_schema (postgres)
+SELECT {own_schema} AS schema, quote_ident(current_user) AS role FROM unnest(current_schemas(false)) AS name
+WHERE NOT has_schema_privilege(to_regnamespace({own_schema}), 'USAGE')
 
 -- name: snapshot (postgres)
 -- Use one snapshot for the whole transaction. This must be its first statement.

@@ -1,0 +1,127 @@
+"""Sweeps share a worker and a database with the application without disrupting it."""
+
+from __future__ import annotations
+
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import Any
+
+import pytest
+import sqlalchemy as sa
+from tests.acceptance.cleanup_rig import Shop
+from tests.acceptance.cli_rig import until
+from tests.acceptance.test_cleanup_moments import NOTES, shop
+
+from redrive import Redrive
+from redrive.cleanup.cleaner import next_size
+from redrive.cleanup.tables import share_guard
+
+__all__ = ["shop"]
+
+
+def delete(shop: Shop, db: sa.Connection, keys: Any) -> None:
+    db.execute(sa.delete(shop.note).where(shop.note.c.id.in_(list(map(int, keys)))))
+
+
+def guard_locks(shop: Shop, *, granted: bool) -> int:
+    query = sa.text(
+        "SELECT count(*) FROM pg_locks JOIN pg_database ON oid = database"
+        " WHERE datname = current_database() AND locktype = 'advisory' AND granted = :granted"
+        " AND objid::bigint = hashtextextended('redrive tenant acme', 0) & 4294967295"
+    )
+    with shop.engine.connect() as db:
+        return int(db.scalar(query, {"granted": granted}))
+
+
+@pytest.mark.parametrize(
+    ("per_call_s", "per_row_s", "settled"), [(0, 0.00001, 5000), (0, 0.02, 50), (0.5, 0, 50), (0, 0.5, 4), (0, 30, 1)]
+)
+def test_batch_size_settles_without_overshooting(per_call_s: float, per_row_s: float, settled: int) -> None:
+    size = 10
+    for _ in range(12):
+        size = next_size(size, per_call_s + size * per_row_s, 5000)
+        assert size <= settled
+    assert size == settled
+
+
+@pytest.mark.promise("sweep-function")
+def test_no_timeout_releases_the_guard_while_a_function_runs(shop: Shop) -> None:
+    seen = []
+
+    def remove(db: sa.Connection, keys: Any) -> None:
+        idle_timeout = db.scalar(sa.text("SHOW idle_in_transaction_session_timeout"))
+        with suppress(sa.exc.OperationalError):
+            db.execute(sa.text("LOCK TABLE attachment"))  # exceeds the lock timeout
+        seen.append((len(keys), idle_timeout, guard_locks(shop, granted=True)))
+
+    shop.add("acme", 200, 100)
+    shop.do("CREATE TABLE attachment ()")
+    with Redrive(shop.url, cleanup={"notes": {**NOTES, "function": remove}}) as app, shop.engine.begin() as other:
+        app.sweeps.run("notes")
+        other.execute(sa.text("LOCK TABLE attachment"))
+        app.run(burst=True)
+    assert seen[0] == (10, "0", 1)
+    assert len(shop.notes()) == 100
+
+
+@pytest.mark.promise("sweep-gives-way")
+def test_a_batch_loses_a_deadlock_with_a_hold(shop: Shop) -> None:
+    (note,) = shop.add("acme", 200)
+    with Redrive(shop.url, cleanup={"notes": NOTES}) as app, ThreadPoolExecutor() as pool:
+        with shop.engine.begin() as application:
+            application.execute(sa.select(shop.note).with_for_update())
+            with app.cleaning.target("notes").writing(lock_ms=900) as batch:
+                share_guard(batch, "notes", "acme")
+                hold = pool.submit(application.execute, sa.insert(shop.hold).values(tenant_id="acme", note_id=note))
+                until(lambda: guard_locks(shop, granted=False))
+                time.sleep(0.3)  # the hold's deadlock check, after 1 s, now falls within the batch's wait
+                with pytest.raises(sa.exc.OperationalError, match="lock timeout"):
+                    delete(shop, batch, [note])
+            hold.result()
+        app.sweeps.run("notes")
+        app.run(burst=True)
+    assert shop.notes() == {note}
+
+
+def test_a_deadlock_between_two_holds_is_still_reported(shop: Shop) -> None:
+    both = threading.Barrier(2)
+
+    def place(first: str, second: str) -> None:
+        with shop.engine.begin() as db:
+            db.execute(sa.text("SET deadlock_timeout = '20ms'; SET statement_timeout = '30s'"))
+            db.execute(sa.insert(shop.hold).values(tenant_id=first))
+            both.wait(30)
+            db.execute(sa.insert(shop.hold).values(tenant_id=second))
+
+    with ThreadPoolExecutor() as pool:
+        holds = [pool.submit(place, "a", "b"), pool.submit(place, "b", "a")]
+    (error,) = filter(None, (hold.exception() for hold in holds))
+    assert "deadlock detected" in str(error)
+    assert shop.count("legal_hold") == 2
+
+
+@pytest.mark.promise("sweep-gives-way")
+def test_a_job_starts_while_slow_partitions_are_running(shop: Shop) -> None:
+    started, job_ran, release = list[Any](), threading.Event(), threading.Event()
+
+    def remove(db: sa.Connection, keys: Any) -> None:
+        started.append(keys)
+        release.wait(60)
+        delete(shop, db, keys)
+
+    shop.add_tenants([f"t{n}" for n in range(20)], 200)
+    with Redrive(shop.url, cleanup={"notes": {**NOTES, "function": remove}}) as app, ThreadPoolExecutor() as pool:
+        app.handler("report")(lambda context, job: job_ran.set())
+        app.sweeps.run("notes")
+        worker = pool.submit(app.run, burst=True)
+        try:
+            until(lambda: len(started) >= 12)
+            app.enqueue("report", {}, key="today")
+            assert job_ran.wait(20)
+            assert len(started) == 12
+        finally:
+            release.set()
+        worker.result()
+    assert shop.notes() == set()

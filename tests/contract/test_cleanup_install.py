@@ -1,0 +1,118 @@
+"""Where redrive installs its tables in a swept PostgreSQL database."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import sqlalchemy as sa
+from tests.contract.swept_support import Swept
+
+from redrive import Redrive
+from redrive.errors import ConfigError
+
+HOLDS = {"table": "hold", "object": "note_id", "tenant": "tenant"}
+POLICY = {"table": "note", "tenant": "tenant", "age": "at", "keep": "1y", "holds": HOLDS}
+TABLES = ("redrive_hold_change", "redrive_partition", "redrive_receipt", "redrive_sweep")
+ROLE = "pg_read_all_settings"  # predefined, with no privileges on tables or schemas
+APPLICATION = (
+    "CREATE TABLE note (id int PRIMARY KEY, tenant text NOT NULL, at timestamptz NOT NULL)",
+    "CREATE INDEX ON note (tenant, at, id)",
+    "CREATE TABLE hold (note_id int PRIMARY KEY, tenant text)",
+    "INSERT INTO note VALUES (1, 'acme', '2020-01-01'), (2, 'acme', '2020-01-01')",
+)
+
+
+@pytest.fixture
+def swept(database: str, tmp_path: Path) -> Iterator[Swept]:
+    made = Swept.at(database, tmp_path)
+    made.do(*APPLICATION)
+    yield made
+    made.engine.dispose()
+
+
+def with_option(swept: Swept, name: str, value: str) -> str:
+    return f"{swept.url}{'&' if '?' in swept.url else '?'}options=-c%20{name}%3D{value}"
+
+
+def install(swept: Swept, **options: str) -> set[str]:
+    """Install, and return the schemas that contain redrive's tables."""
+    with swept.app(notes={**POLICY, **options}), swept.engine.connect() as db:
+        return set(db.scalars(sa.text("SELECT schemaname FROM pg_tables WHERE tablename LIKE 'redrive%'")))
+
+
+def install_in_public(swept: Swept) -> None:
+    """Reproduce the layout of earlier releases."""
+    install(swept)
+    swept.do(
+        *(f"ALTER TABLE {table} SET SCHEMA public" for table in TABLES),
+        "ALTER FUNCTION redrive_guard_tenants SET SCHEMA public",
+        "ALTER FUNCTION redrive_guard_tenants SET search_path = public",
+        "DROP SCHEMA redrive_cleanup",
+    )
+
+
+def assert_holds_and_sweeps_work(swept: Swept, **options: str) -> None:
+    swept.do("SET LOCAL search_path = public", "INSERT INTO hold VALUES (1, 'acme')")
+    assert swept.sweep(notes={**POLICY, **options}) == {"acme": "done"}
+    assert swept.notes() == [1]
+
+
+def test_a_new_installation_has_its_own_schema(swept: Swept) -> None:
+    assert install(swept) == {"redrive_cleanup"}
+    assert_holds_and_sweeps_work(swept)
+
+
+def test_an_existing_installation_stays_in_place(swept: Swept) -> None:
+    install_in_public(swept)
+    assert install(swept) == {"public"}
+    assert_holds_and_sweeps_work(swept)
+
+
+def test_an_existing_installation_can_be_moved(swept: Swept) -> None:
+    install_in_public(swept)
+    install(swept)
+    swept.do("CREATE SCHEMA redrive_cleanup", *(f"ALTER TABLE {one} SET SCHEMA redrive_cleanup" for one in TABLES))
+    assert_holds_and_sweeps_work(swept)
+    assert install(swept) == {"redrive_cleanup"}
+
+
+def test_installing_again_repairs_dropped_tables(swept: Swept) -> None:
+    install_in_public(swept)
+    swept.do(f"DROP TABLE {', '.join(TABLES)}")
+    assert install(swept) == {"redrive_cleanup"}
+    assert_holds_and_sweeps_work(swept)
+
+
+def test_applications_in_different_schemas_do_not_share_tables(swept: Swept) -> None:
+    install(swept)
+    swept.do("CREATE SCHEMA crm", "SET LOCAL search_path = crm", *APPLICATION)
+    assert install(swept, database=with_option(swept, "search_path", "crm")) == {
+        "redrive_cleanup",
+        "redrive_cleanup_crm",
+    }
+
+
+def test_a_role_that_cannot_create_schemas_installs_in_its_current_schema(
+    swept: Swept, caplog: pytest.LogCaptureFixture
+) -> None:
+    swept.do(f"GRANT CREATE ON SCHEMA public TO {ROLE}", f"GRANT ALL ON note, hold TO {ROLE}")
+    url = with_option(swept, "role", ROLE)
+    assert install(swept, database=url) == {"public"}
+    assert "redrive_cleanup" in caplog.text
+    assert_holds_and_sweeps_work(swept, database=url)
+
+
+def test_a_role_without_access_to_the_schema_is_told_what_to_grant(swept: Swept) -> None:
+    install(swept)
+    swept.do(f"GRANT CREATE ON SCHEMA public TO {ROLE}", f"GRANT ALL ON note, hold TO {ROLE}")
+    swept.do(f"SET LOCAL ROLE {ROLE}", "INSERT INTO hold VALUES (1, 'acme')")  # placing a hold needs no grant
+    with Redrive(swept.ledger, cleanup={"notes": {**POLICY, "database": with_option(swept, "role", ROLE)}}) as app:
+        with pytest.raises(ConfigError, match="redrive_cleanup"):
+            app.sweeps.install()
+        (grant,) = [one.hint for one in app.sweeps.check() if one.stops]
+        swept.do(str(grant))
+        app.sweeps.run("notes")
+        app.run(burst=True)
+    assert swept.notes() == [1]
