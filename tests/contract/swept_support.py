@@ -33,7 +33,8 @@ class Swept:
     @classmethod
     def at(cls, url: str, folder: Path) -> Self:
         """``folder`` is where its ledger goes."""
-        engine = sa.create_engine(url.replace("postgresql:", "postgresql+psycopg:"))
+        options = {"options": "-c search_path=public,redrive_cleanup"} if url.startswith("postgres") else {}
+        engine = sa.create_engine(url.replace("postgresql:", "postgresql+psycopg:"), connect_args=options)
         return cls(url, f"sqlite:///{folder}/ledger.db", engine)
 
     @property
