@@ -94,9 +94,9 @@ def ours(app: Redrive, conn: psycopg.Connection) -> tuple[float, float]:
     """Rows a second, and how much longer a row takes in the last third of the batches than in the first."""
     sweep = app.sweeps.run("notes").id
     app.run(burst=True)
-    rate = "SELECT deleted * 1e6 / (ended_at - began_at) FROM redrive_partition WHERE sweep = %s"
+    rate = "SELECT deleted * 1e6 / (ended_at - began_at) FROM redrive_cleanup.redrive_partition WHERE sweep = %s"
     batches = conn.execute(
-        "SELECT at, deleted FROM redrive_receipt WHERE sweep = %s ORDER BY number", (sweep,)
+        "SELECT at, deleted FROM redrive_cleanup.redrive_receipt WHERE sweep = %s ORDER BY number", (sweep,)
     ).fetchall()
     third = len(batches) // 3
     # A receipt has the time at which its batch began.

@@ -37,7 +37,8 @@ class Shop:
 
     def __init__(self, url: str, folder: Path) -> None:
         self.url, self.folder = url, folder
-        self.engine = sa.create_engine(url.replace("postgresql:", "postgresql+psycopg:"))
+        options = {"options": "-c search_path=public,redrive_cleanup"} if url.startswith("postgres") else {}
+        self.engine = sa.create_engine(url.replace("postgresql:", "postgresql+psycopg:"), connect_args=options)
         if url.startswith("sqlite"):
 
             @sa.event.listens_for(self.engine, "connect")

@@ -141,4 +141,4 @@ def test_a_database_that_cannot_be_opened_is_said(tmp_path: Path, monkeypatch: p
     shop.settings(POLICY + 'database = "sqlite:///missing.db"\n')
     for words in (("retention", "install"), ("sweep", "plan", "notes"), ("sweep", "list")):
         refused = run(*words)
-        assert (refused.code, "the swept database says: unable to open" in refused.err) == (1, True)
+        assert (refused.code, "swept database: unable to open" in refused.err) == (1, True)

@@ -54,17 +54,18 @@ def test_batches_take_about_as_long_as_they_are_meant_to(shop: Shop) -> None:
 
     def delete(db: sa.Connection, keys: Any) -> None:
         sizes.append(len(keys))
-        time.sleep(0.004 * len(keys) if len(sizes) < 4 else 0)  # slow at first: 100 rows take 0.4 s
+        time.sleep(0.4 if len(keys) == 100 and sizes.count(100) == 1 else 0)  # the first full batch is slow
         db.execute(sa.delete(shop.note).where(shop.note.c.id.in_(list(map(int, keys)))))
 
-    shop.add("acme", 200, 600)
+    shop.add("acme", 200, 900)
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "function": delete, "batch": 100}}) as app:
         app.sweeps.run("notes")
         app.run(burst=True)
-    assert sizes[0] == 100
-    assert 50 <= sizes[1] < 80, "a quarter of a second's worth"
-    assert max(sizes[4:]) == 100, "and more again once it goes quickly"
-    assert sum(sizes) == 600
+    assert sizes[:3] == [10, 20, 40]
+    slow = sizes.index(100)
+    assert 50 <= sizes[slow + 1] < 80, "a quarter of a second's worth"
+    assert max(sizes[slow + 2 :]) == 100, "and more again once it goes quickly"
+    assert sum(sizes) == 900
 
 
 @pytest.mark.promise("sweep-gives-way")

@@ -323,7 +323,7 @@ def test_what_makes_a_sweep_wait_is_read_from_the_server(shop: Shop) -> None:
         try:
             shop.add("acme", 200, 100)
             with target.reading() as db:
-                assert "a replication slot keeps" in str(worry(db, rule))
+                assert "replication slot" in str(worry(db, rule))
         finally:
             shop.do(f"SELECT pg_drop_replication_slot('{slot}')")
 

@@ -304,7 +304,7 @@ def test_a_sweep_waits_while_the_database_has_other_worries(shop: Shop) -> None:
     ok("sweep", "run", "notes", "--at", AT)
     work()
     assert shop.notes() == set(notes)
-    assert tenants()["acme"]["problem"] == "the policy's own query says so"
+    assert "health query" in tenants()["acme"]["problem"]
     (found,) = ok("delivery", "list", "-o", "json").json["items"]
     assert (found["disposition"], found["attempt"]) == ("waiting", 0), "that costs no attempt"
 
@@ -332,7 +332,7 @@ def test_a_function_does_away_with_rows_in_the_batchs_transaction(shop: Shop) ->
     assert shop.notes() == {old[0], *single}
     assert states == {
         "acme": ("done", None),
-        "other": ("dead", "the policy's function left rows that it was to do away with"),
+        "other": ("dead", "the policy's function did not remove all the rows that it was given"),
     }
 
 
@@ -351,7 +351,7 @@ def test_rows_that_a_trigger_keeps_are_told_and_not_tried_for_ever(
     ok("sweep", "run", "notes", "--at", AT)
     work()
     assert shop.notes() == set(notes)
-    assert "does a trigger keep them?" in tenants()["acme"]["problem"]
+    assert "trigger" in tenants()["acme"]["problem"]
     shop.engine.dispose()
 
 

@@ -135,7 +135,10 @@ def test_nothing_goes_where_row_level_security_hides_holds(swept_postgres: Swept
     with swept.app(notes=policy) as app:
         app.sweeps.run("notes")
     role = "pg_read_all_data"  # one that is there, and that nobody logs in as
-    swept.do(f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {role}", "ALTER TABLE hold ENABLE ROW LEVEL SECURITY")
+    swept.do(
+        f"GRANT ALL ON ALL TABLES IN SCHEMA public, redrive_cleanup TO {role}",
+        "ALTER TABLE hold ENABLE ROW LEVEL SECURITY",
+    )
     url = f"{swept.url}{'&' if '?' in swept.url else '?'}options=-c%20role%3D{role}"
     with Redrive(swept.ledger, cleanup={"notes": {**policy, "database": url}}) as app:
         app.run(burst=True)

@@ -19,7 +19,7 @@ from redrive.cleanup.identifiers import spellings
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Asked, Rows, key_of, key_text
 from redrive.cleanup.scope import Counts, Key, Place, Scope
-from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP, hold_version, own_time, share_guard
+from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP, hold_version, keeping_locks, own_time, share_guard
 from redrive.domain.payload import canonical_json
 from redrive.domain.units import HOUR, MINUTE
 from redrive.errors import ConfigError
@@ -208,7 +208,8 @@ def _remove(db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, s
             db.execute(lock, rows.parameters(scope, keys)).all()
         keys = _keys(db, rows.still(scope, keys=keys))
     if policy.function is not None and keys:
-        policy.function(db, keys)
+        with keeping_locks(db):
+            policy.function(db, keys)
         if db.execute(*rows.there(scope, keys=keys)).first() is not None:
             raise NotDone
     elif keys:

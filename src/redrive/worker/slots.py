@@ -43,6 +43,7 @@ class Slots:
 
     ``close`` receives each outcome to record, and ``emptied`` is called when the last attempt finishes. ``renew`` is a
     blocking call that extends all leases in :meth:`held`. ``random`` returns a float in [0, 1) for retry jitter.
+    ``ended`` is called with each lease once its slot is free.
     """
 
     def __init__(

@@ -111,8 +111,8 @@ SELECT
     (SELECT coalesce(sum(changes), 0) FROM redrive_hold_change WHERE tenant IN ('', lower(:tenant)))
 
 -- name: foreign_keys (postgres)
--- A row for each pair of columns: table, number, column, and the table and column that it refers to. Those that a
--- partition has from its table are left out, and not those that refer to a partition through its table.
+-- One row per column pair: table, constraint ID, column, referenced table and column, and ON DELETE action. Omits keys
+-- that a partition inherits from its parent, but keeps those that reference a partition through its parent.
 SELECT
     CAST(CAST(conrelid AS regclass) AS text), CAST(found.oid AS bigint), own.attname,
     CAST(CAST(confrelid AS regclass) AS text), other.attname,
@@ -133,18 +133,11 @@ FROM sqlite_master AS one, pragma_foreign_key_list(one.name) AS found
 WHERE one.type = 'table'
 ORDER BY one.name, found.id, found.seq
 
--- name: shared_keys (postgres)
--- The table that a partition is a part of, unless the key is unique in all of it.
-SELECT CAST(whole AS text) FROM pg_partition_root(CAST(:name AS regclass)) AS whole
-WHERE whole <> CAST(:name AS regclass) AND NOT EXISTS (
-    SELECT FROM pg_index JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[0]
-    WHERE indrelid = whole AND indisunique AND indnkeyatts = 1 AND indpred IS NULL AND attname = CAST(:key AS text))
-
 -- name: known_as (postgres)
 SELECT coalesce(CAST(to_regclass(:name) AS text), :name)
 
 -- name: loose_columns (postgres)
--- Of a table's columns, those whose collation takes texts for the same one that are spelled differently.
+-- The table's columns with a nondeterministic collation, under which different strings can be equal.
 SELECT attname FROM pg_attribute JOIN pg_collation ON pg_collation.oid = attcollation
 WHERE attrelid = CAST(:name AS regclass) AND NOT collisdeterministic
 
