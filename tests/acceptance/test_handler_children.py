@@ -1,5 +1,6 @@
 """Child processes behave in a handler as they do in a script."""
 
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -49,3 +50,13 @@ def test_stopping_a_child_does_not_stop_the_worker(tmp_path: Path, method: str) 
     command = [sys.executable, "program.py", method]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
     assert (done.returncode, done.stdout.splitlines()) == (0, ["-15 1 2 -15 7"] * 2), done.stderr
+
+
+def test_run_restores_the_signal_handlers_of_its_caller(tmp_path: Path) -> None:
+    program = (
+        "import signal; from redrive import Redrive\n"
+        "app = Redrive('sqlite:///ledger.db'); app.init(); app.run(until_idle=True)\n"
+        "signal.raise_signal(signal.SIGTERM)"
+    )
+    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, timeout=60, check=False)
+    assert done.returncode == -signal.SIGTERM

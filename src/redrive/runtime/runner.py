@@ -40,7 +40,7 @@ from redrive.webhooks.catalog import Catalog
 from redrive.webhooks.disabling import Disabling
 from redrive.webhooks.handler import WebhookHandler, wall_us
 from redrive.webhooks.sender import Sender
-from redrive.worker.children import STOP_SIGNALS, original_signals
+from redrive.worker.children import STOP_SIGNALS, original_signals, restore_signals
 from redrive.worker.engine import Worker
 from redrive.worker.loop_watchdog import UNBOUNDED_S
 from redrive.worker.maintenance import Job, Maintenance, in_thread
@@ -92,13 +92,13 @@ def run(
     """
     passed_on = supervised or forked() or parent_process() is not None
     drain_s = app.worker_settings.drain_s
+    seen: list[signal.Signals] = []
 
     async def main() -> Rest | None:
         stop = asyncio.Event()
         loop = asyncio.get_running_loop()
         threads = LoopThreads()
         loop.set_default_executor(threads)
-        seen: list[signal.Signals] = []
         drained_at = math.inf
 
         def on_signal(number: signal.Signals) -> None:
@@ -138,7 +138,12 @@ def run(
     # This process is the worker's own (docs/decisions/0012).
     sys.setswitchinterval(0.0005)
     with collected_less_often(), original_signals():
-        return run_loop(main())
+        try:
+            return run_loop(main())
+        finally:
+            # A worker that is exiting keeps ignoring signals, because its parent may forward a duplicate SIGTERM.
+            if not (owned or (passed_on and seen)):
+                restore_signals()
 
 
 def _enable_logs() -> None:

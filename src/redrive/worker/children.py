@@ -35,6 +35,13 @@ def original_signals() -> Iterator[None]:
         _original.clear()
 
 
+def restore_signals() -> None:
+    """Reinstall the handlers saved by :func:`original_signals`. A closed uvloop leaves its own in place."""
+    if threading.current_thread() is threading.main_thread():
+        for number, handler in _original.items():
+            signal.signal(number, handler)
+
+
 def call(function: Callable[..., Any], *args: Any) -> Any:
     """Call a sync handler, and return only in the calling process."""
     caller = pid
