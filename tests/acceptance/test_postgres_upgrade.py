@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import signal
-import subprocess
 import sys
-import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import psycopg
 import pytest
-from tests.acceptance.test_rolling_deploy import RELEASES, ROOT, Release, this
+from tests.acceptance.test_rolling_deploy import RELEASES, Release, this
+from tests.compatibility.record import extract
 from tests.services.postgres import PostgresServer
 
 from redrive import Redrive
@@ -100,11 +99,7 @@ def look(url: str) -> tuple[dict[str, int], dict[str, str]]:
 def source(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> str:
     """The folder of an earlier release's code. 0.1.0 had no PostgreSQL."""
     place = tmp_path_factory.mktemp("release")
-    with (place / "source.tar").open("wb") as archive:
-        command = ["git", "archive", request.param["commit"], "src"]
-        subprocess.run(command, cwd=ROOT, check=True, stdout=archive, timeout=60)
-    with tarfile.open(place / "source.tar") as archive:
-        archive.extractall(place, filter="data")
+    extract(request.param["commit"], place)
     return str(place / "src")
 
 
@@ -139,7 +134,10 @@ def test_an_earlier_releases_ledger_becomes_what_a_new_one_is(
 ) -> None:
     filled = old.script(FILL)
     assert filled.returncode == -signal.SIGKILL, filled.stderr
-    if [step.label for step in opening.pending(database).todo] == ["functions"]:
+    pending = [step.label for step in opening.pending(database).todo]
+    if not pending:
+        assert look(database) == (dict.fromkeys(DISPOSITIONS, 1), {"schema": "ok"})
+    elif pending == ["functions"]:
         assert look(database) == (dict.fromkeys(DISPOSITIONS, 1), {"schema": "ok", "functions": "warning"})
     else:
         with pytest.raises(LedgerVersion, match="this release needs"):

@@ -8,7 +8,6 @@ import shutil
 import subprocess
 import sys
 import sysconfig
-import tarfile
 import tomllib
 from collections.abc import Iterator
 from importlib.util import find_spec
@@ -16,6 +15,7 @@ from pathlib import Path
 
 import pytest
 from tests.acceptance.cli_rig import Ran, finished, until
+from tests.compatibility.record import extract
 
 import redrive
 from redrive import Policy, Redrive, __version__
@@ -145,10 +145,7 @@ def build(place: Path, release: dict[str, str]) -> Path:
         if shallow.stdout.strip() != "true":
             why = f"git says: {known.stderr.strip()}"
         pytest.fail(f"the commit of release {release['version']} ({commit}) is not in this repository; {why}")
-    with (place / "source.tar").open("wb") as archive:
-        subprocess.run(["git", "archive", commit], cwd=ROOT, check=True, stdout=archive, timeout=60)
-    with tarfile.open(place / "source.tar") as archive:
-        archive.extractall(place / "source", filter="data")
+    extract(commit, place / "source")
     alone = ["--no-isolation"] if find_spec("hatchling") else []
     done = subprocess.run(
         [sys.executable, "-m", "build", "--wheel", *alone, "--outdir", str(place), str(place / "source")],

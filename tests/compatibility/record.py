@@ -17,8 +17,8 @@ import shutil
 import sqlite3
 import subprocess
 import sys
-import tarfile
 import tomllib
+import zipfile
 from collections.abc import Iterator
 from contextlib import closing
 from io import BytesIO
@@ -58,9 +58,9 @@ def commits(since: str = "0") -> dict[str, str]:
 
 def extract(commit: str, folder: Path) -> None:
     """Write the files of a commit to a folder."""
-    tree = subprocess.run(["git", "archive", commit], cwd=ROOT, check=True, capture_output=True).stdout
-    with tarfile.open(fileobj=BytesIO(tree)) as archive:
-        archive.extractall(folder, filter="data")
+    tree = subprocess.check_output(["git", "archive", "--format=zip", "-0", commit], cwd=ROOT)
+    with zipfile.ZipFile(BytesIO(tree)) as archive:
+        archive.extractall(folder)
 
 
 def session(source: Path, place: Path) -> None:
