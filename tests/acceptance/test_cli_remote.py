@@ -77,9 +77,12 @@ class Far:
         self.app.run(**how)
 
     def same(self, *arguments: str) -> Any:
-        """Its JSON, which is what the ledger itself says."""
+        """Return the command's JSON, after checking that direct database access gives the same result."""
         found = self(*arguments, "-o", "json").json
-        assert found == ok(*arguments, "-o", "json", env={"REDRIVE_LEDGER": self.shop.url}).json
+        direct = ok(*arguments, "-o", "json", env={"REDRIVE_LEDGER": self.shop.url}).json
+        if found != direct:  # a relative time, such as "1 s ago", may have advanced between the two calls
+            found = self(*arguments, "-o", "json").json
+        assert found == direct
         return found
 
 

@@ -16,6 +16,8 @@ from tests.services.needs import required
 
 from redrive import Redrive
 from redrive.domain.outcome import Category, OutcomeKind
+from redrive.domain.units import HOUR
+from redrive.ledger.tables import stuck
 
 ROOT = Path(__file__).parents[2]
 MONITORING = ROOT / "examples" / "monitoring"
@@ -42,6 +44,8 @@ def page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Page]:
             app.handler("mail")(lambda ctx, payload: None)
             app.enqueue("mail", 1, key=1, destination="acme")
             app.run(until_idle=True)
+            # Dated ahead so that the count cannot expire before the scrape.
+            app.ledger.transact_sync(lambda tx, now: stuck.record(tx, now + HOUR, 1, [("mail", 1)]))
         ok("pause", "--destination", "acme", "--reason", "they asked")
         text = ok("metrics").out
         promtool("check", "metrics", text=text)
