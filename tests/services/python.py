@@ -82,7 +82,7 @@ class Popen(subprocess.Popen[Any]):
         _, cwd, env, _, _, _, *pipes = rest
         pipes = pipes[:6]
         ends = [given if given != -1 else own for own, given in enumerate((pipes[0], pipes[3], pipes[5]))]
-        self.pid = _fork({**self._program, "cwd": os.fspath(cwd or "."), "env": env}, ends)
+        self.pid = _fork({**self._program, "cwd": str(Path(cwd or ".").absolute()), "env": env}, ends)
         self._child_created = True
         self._close_pipe_fds(*pipes)
         return None
