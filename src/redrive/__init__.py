@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from redrive.worker.context import Context, LeaseLost
     from redrive.worker.settings import WorkerSettings
 
-__version__ = "0.4.0"
+__version__ = "0.5.0.dev0"
 
 _HOMES = {
     "redrive.app": "Redrive",
