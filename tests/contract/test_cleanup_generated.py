@@ -1,0 +1,39 @@
+"""Sweeps of generated schemas, conditions and legal holds agree with a reference model."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import pytest
+from tests.contract.sweep_model import DUE
+from tests.contract.sweep_scenarios import Scenario
+from tests.contract.swept_support import Swept
+
+QUICK_SEEDS = range(10)
+FULL_SEEDS = range(10, 100)
+
+
+@pytest.mark.promise("sweep-keeps-what-is-held")
+@pytest.mark.parametrize("seed", [*QUICK_SEEDS, *(pytest.param(seed, marks=pytest.mark.full) for seed in FULL_SEEDS)])
+def test_a_sweep_deletes_every_eligible_row_and_no_other(swept: Swept, seed: int) -> None:
+    scenario = Scenario(seed)
+    scenario.create(swept.engine)
+    model, deleted = scenario.model, set[int]()
+    allowed = model.outcome()
+    with swept.app(**scenario.policies) as app:
+        # A row that a sweep unblocks is deleted by that sweep or the next, depending on the order of batches.
+        for number in range(len(model.root.rows)):
+            before, required, verdicts = deleted, model.step(deleted), model.verdicts(deleted)
+            # Each sweep needs its own time. No generated age lies in the minutes that this skips.
+            sweep = app.sweeps.run("swept", DUE - timedelta(minutes=number)).id
+            app.run(burst=True)
+            deleted, report = scenario.deleted(swept.engine), app.sweeps.show(sweep)
+
+            assert scenario.describe(deleted - allowed) == [], "deleted rows that had to stay"
+            assert report.open == 0, [tenant.problem for tenant in app.sweeps.tenants(sweep)]
+            assert scenario.describe(required - deleted) == [], "left eligible rows"
+            assert report.deleted + report.children == len(deleted - before)
+            assert report.held == len(verdicts["held"])
+            if deleted == allowed:
+                break
+    assert deleted == allowed
