@@ -65,17 +65,17 @@ def _child_link(catalog: Catalog, parent: str, key: tuple[str, ...], child: Chil
                 hint = f"""add where = "{kind} = '...'" to the child, or where = "true" if all rows refer to {parent}"""
                 raise ConfigError(what, param="children", hint=hint)
         if any(set(key) <= set(one.referred) for one in to_parent):
-            raise _mismatch(link, to_parent)
+            raise _mismatch(link, to_parent, f', or add where = "true" if both columns refer to {parent}')
     return link
 
 
-def _mismatch(link: Link, candidates: Sequence[ForeignKey]) -> ConfigError:
+def _mismatch(link: Link, candidates: Sequence[ForeignKey], alternative: str = "") -> ConfigError:
     hint = f"list the columns that contain the primary key of {link.parent}, in the same order"
     for key in candidates[:1]:
         columns = [own for own, referred in key.pairs if (referred,) == link.referred] or key.columns
         hint = f"column = {json.dumps(columns[0] if len(columns) == 1 else columns)}"
     what = f"{link.table}.{', '.join(link.columns)} does not refer to the key of {link.parent}"
-    return ConfigError(f"{what}: unrelated rows would be deleted", param="children", hint=hint)
+    return ConfigError(f"{what}: unrelated rows would be deleted", param="children", hint=hint + alternative)
 
 
 def tenant_path(catalog: Catalog, policy: RetentionPolicy, path: Sequence[Link] = ()) -> TenantPath | None:

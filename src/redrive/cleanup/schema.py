@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from sqlalchemy import Connection
@@ -119,7 +120,7 @@ class _Builder:
             for child in (lineage[-1] if lineage else self._policy).children:
                 self._add_child(node, (*lineage, child))
         if path or self._policy.deletes:
-            for key in self._catalog.to(table):
+            for key in dict.fromkeys(self._incoming_keys(node)):
                 self._add_foreign_key(node, key)
         return node
 
@@ -133,6 +134,20 @@ class _Builder:
         referred = path[-1].referred
         if not self._catalog.is_unique(node.table, referred):  # rows that share their children block each other
             node.references.append(Reference(Link(node.table, referred, node.table, referred)))
+
+    def _incoming_keys(self, node: Node) -> Iterator[ForeignKey]:
+        """Yield the foreign keys to a node, extending a partition's blocking key to the whole partitioned table.
+
+        Keys declared per partition are often missing from the newest partitions, whose rows would be orphaned.
+        Partitions remain separate if one of them is a declared child or has an ON DELETE action.
+        """
+        catalog = self._catalog
+        keys = catalog.to(node.table)
+        separate = {child.table for child in node.children}
+        separate |= {key.table for key in keys if key.action not in ("NO ACTION", "RESTRICT")}
+        for key in keys:
+            wholes = [one for one in catalog.partition_of(key.table) if separate.isdisjoint(catalog.parts(one)[1:])]
+            yield replace(key, table=max(wholes, key=lambda one: len(catalog.parts(one)), default=key.table))
 
     def _add_foreign_key(self, node: Node, key: ForeignKey) -> None:
         catalog = self._catalog
