@@ -107,6 +107,26 @@ groups:
           action: redrive schedule list
           runbook: docs/metrics.md#redriveschedulerstalled
 
+      - alert: RedriveSweepOverdue
+        expr: |
+          last_over_time(redrive_sweep_overdue_rows[15m]) > 0
+          and time() - last_over_time(redrive_sweep_last_complete_timestamp_seconds[15m]) > 86400
+        for: 1d
+        labels: {severity: ticket}
+        annotations:
+          summary: Policy {{ $labels.policy }} has {{ $value | humanize }} overdue rows and no recent complete sweep.
+          action: redrive sweep list {{ $labels.policy }}
+          runbook: docs/metrics.md#redrivesweepoverdue
+
+      - alert: RedriveSweepMetricsDown
+        expr: last_over_time(redrive_sweep_metrics_up[15m]) == 0
+        for: 30m
+        labels: {severity: ticket}
+        annotations:
+          summary: The overdue rows of policy {{ $labels.policy }} cannot be counted.
+          action: redrive retention check {{ $labels.policy }}
+          runbook: docs/metrics.md#redrivesweepmetricsdown
+
       - alert: RedriveMetricsAbsent
         expr: absent(redrive_build_info)
         for: 5m

@@ -195,3 +195,38 @@ tests:
               summary: Nobody answers for redrive, so that none of the other alerts can fire.
               action: redrive status
               runbook: docs/metrics.md#redrivemetricsabsent
+
+  - name: a policy without a complete sweep, beside a healthy one and an idle one
+    interval: 5m
+    input_series:
+      - {series: 'redrive_sweep_overdue_rows{policy="notes"}', values: "40x400 stale 40x200"}
+      - {series: 'redrive_sweep_last_complete_timestamp_seconds{policy="notes"}', values: "0x602"}
+      - {series: 'redrive_sweep_overdue_rows{policy="healthy"}', values: "40x602"}
+      - {series: 'redrive_sweep_last_complete_timestamp_seconds{policy="healthy"}', values: "0x300 90000x302"}
+      - {series: 'redrive_sweep_overdue_rows{policy="idle"}', values: "0x602"}
+      - {series: 'redrive_sweep_last_complete_timestamp_seconds{policy="idle"}', values: "0x602"}
+    alert_rule_test:
+      - {alertname: RedriveSweepOverdue, eval_time: 47h, exp_alerts: []}
+      - alertname: RedriveSweepOverdue
+        eval_time: 49h
+        exp_alerts:
+          - exp_labels: {severity: ticket, policy: notes}
+            exp_annotations:
+              summary: Policy notes has 40 overdue rows and no recent complete sweep.
+              action: redrive sweep list notes
+              runbook: docs/metrics.md#redrivesweepoverdue
+
+  - name: a swept database that cannot be read
+    interval: 1m
+    input_series:
+      - {series: 'redrive_sweep_metrics_up{policy="notes"}', values: "1x10 0x40"}
+    alert_rule_test:
+      - {alertname: RedriveSweepMetricsDown, eval_time: 30m, exp_alerts: []}
+      - alertname: RedriveSweepMetricsDown
+        eval_time: 45m
+        exp_alerts:
+          - exp_labels: {severity: ticket, policy: notes}
+            exp_annotations:
+              summary: The overdue rows of policy notes cannot be counted.
+              action: redrive retention check notes
+              runbook: docs/metrics.md#redrivesweepmetricsdown

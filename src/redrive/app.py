@@ -183,7 +183,7 @@ class Redrive(HandlerRegistry):
         """
         from redrive.insight.metrics import exposition
 
-        return exposition(self.ledger)
+        return exposition(self.ledger, dict if self._cleaning is None else self.sweeps.backlogs)
 
     @property
     def tokens(self) -> Tokens:
@@ -211,7 +211,7 @@ class Redrive(HandlerRegistry):
         """API to list, trigger and pause schedules, and to view their history."""
         from redrive.scheduling.schedules import Schedules
 
-        return Schedules(self.ledger, self.known_schedules)
+        return Schedules(self.ledger, self.known_schedules, lambda policy: self.sweeps.problem(policy))
 
     @property
     def letters(self) -> Letters:

@@ -138,6 +138,7 @@ def swept(folder: Path) -> Iterator[Redrive]:
     """Yield an application after a sweep in which one tenant failed and another had a legal hold."""
     shop = Shop(f"sqlite:///{folder}/shop.db", folder)
     shop.do(*LINES)
+    shop.refuse_notes_with_lines()
     stuck = shop.add("northgate", 200, 3)[0]
     shop.place("oakfield", shop.add("oakfield", 200, 3)[0])
     shop.do(f"INSERT INTO note_line (id, note_id) VALUES (1, {stuck})")

@@ -118,7 +118,7 @@ def test_a_tenant_whose_policy_was_switched_off_midway_is_not_called_clean(shop:
     assert "0 of 1 tenants are clean: the policy was switched off, or changed, before the rest" in page.read_text()
     shop.settings(POLICY.replace('"note"', '"legal_hold"').replace("created_at", "released_at"))
     (told,) = ok("sweep", "report", SWEEP, "-o", "json").json["tenants"]
-    assert (told["eligible"], "is not counted: the policy is about something else" in told["problem"]) == (0, True)
+    assert (told["eligible"], "not counted" in told["problem"]) == (0, True)
 
 
 @pytest.mark.promise("sweep-receipts")

@@ -245,7 +245,7 @@ def test_nothing_goes_where_placing_a_hold_would_not_wait(database: str, tmp_pat
 
 @pytest.mark.promise("retention-check")
 def test_the_live_schema_is_looked_at_first(shop: Shop) -> None:
-    assert "nothing is in the way" in ok("retention", "check").out
+    assert "no problems found" in ok("retention", "check").out
     shop.do(
         "DROP INDEX note_age",
         "DROP INDEX legal_hold_note",
@@ -263,7 +263,7 @@ def test_the_live_schema_is_looked_at_first(shop: Shop) -> None:
     refused = run("sweep", "run", "notes")
     assert (refused.code, "note has no index" in refused.err) == (2, True)
     shop.do(*commands, "DROP TABLE line")
-    assert "nothing is in the way" in ok("retention", "check").out
+    assert "no problems found" in ok("retention", "check").out
 
 
 @pytest.mark.promise("retention-check")

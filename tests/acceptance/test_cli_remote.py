@@ -40,6 +40,7 @@ AT_THE_LEDGER: Final = {
     "token list": (),
     "token revoke": ("tok_x",),
     "retention install": (),
+    "retention suggest": ("note",),
 }
 
 
@@ -236,9 +237,12 @@ def schedules(far: Far) -> None:
 def sweeps(far: Far) -> None:
     for number in range(3):
         far.shop.add(f"t{number}", 200, 2)
-    assert "6 rows of 3 tenants would go" in far("sweep", "plan", "notes", "--at", AT).out
-    far.same("retention", "check")
+    assert "6 rows of 3 tenants" in far("sweep", "plan", "notes", "--at", AT).out
+    far.same("sweep", "plan", "notes", "--at", AT)
+    far.same("retention", "check", "--no-counts")
+    assert [one["policy"] for one in far("retention", "check", "-o", "json").json["impacts"]] == ["notes"]
     far("sweep", "run", "notes", "--at", AT)
+    assert "does not await" in far("sweep", "confirm", SWEEP, "--reason", "expected", code=6).err
     far("sweep", "cancel", SWEEP, "--reason", "wait")
     far("sweep", "resume", SWEEP)
     far.work(burst=True)

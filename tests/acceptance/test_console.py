@@ -1212,7 +1212,7 @@ def test_failed_sweep_is_not_shown_as_running(tmp_path: Path) -> None:
         ops = TestClient(Console(app), headers=OWN)
         ops.post("/sign-in", data={"token": app.tokens.create("ada", Role.VIEWER)[0]})
         page, one = text(ops, "/sweeps"), text(ops, f"/sweeps/{SWEEP}")
-    assert f"A part of {SWEEP} is dead Northgate: another table refers to one of them" in page
+    assert f"A part of {SWEEP} is dead Northgate: has_lines" in page
     assert f"some dead {SWEEP} 1 of 2 2 1" in page
     assert "Held Narrowed Failed Remain Hold version Took northgate dead 3 · · · 3 3" in one
     assert re.search(r"kept for 180 d; version \w+", one)

@@ -189,7 +189,7 @@ def test_viewer_is_read_only(here: Night) -> None:
     here.work(INVALID)
     redrive = here.app.plans.create(Selection(), reason="mended").id
     ada = here.browser("ada", Role.VIEWER)
-    known = {"/deliveries": delivery, "/destinations": here.ids["portal"], "/redrives": redrive}
+    known = {"/deliveries": delivery, "/destinations": here.ids["portal"], "/redrives": redrive, "/sweeps": "notes"}
 
     def filled(path: str) -> str:
         return re.sub(r"\{.*?\}", known.get(path[: path.find("/", 1)], ""), path)

@@ -39,6 +39,7 @@ FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/redrives/{id}/rate", {"rate": "1"}, Role.OPERATOR),
     ("/redrives/{id}/end", {}, Role.OPERATOR),
     ("/redrives/{id}/decide", {"decision": "reject"}, Role.OPERATOR),
+    ("/sweeps/{id}/confirm", {}, Role.ADMIN),
 )
 """Where each posts to, what is filled in, and the role that it takes."""
 LIMITS: Final[Mapping[str, Mapping[str, list[str]]]] = {
@@ -59,7 +60,7 @@ class Office:
         (delivery,) = here.publish()
         here.work(INVALID)
         plan = here.app.plans.create(Selection(deliveries=(delivery,)), reason="mended", actor="dev")
-        self.ids = {"deliveries": delivery, "destinations": one, "redrives": plan.id, "pauses": ""}
+        self.ids = {"deliveries": delivery, "destinations": one, "redrives": plan.id, "pauses": "", "sweeps": "notes"}
 
     def post(self, person: TestClient, path: str, filled: Mapping[str, str]) -> int:
         """The status that a form's answer has."""
@@ -97,7 +98,7 @@ def test_every_form_takes_its_role_and_is_refused_to_others(office: Office, far:
                 refused = role < least
                 refused |= whose == "lease events" and ACTIONS[path].act not in OF_EVENTS
                 refused |= whose == "acme" and path.endswith(
-                    ("/secret", "/limits", "/pauses")
+                    ("/secret", "/limits", "/pauses", "/confirm")
                 )  # what the server has, or shares
                 status = office.post(person, path, filled)
                 if (status == 403) is not refused or status >= 500:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.acceptance.cleanup_rig import Shop
 from tests.acceptance.cli_rig import ok
 from tests.exposition import Page, read
 from tests.services.needs import required
@@ -39,7 +40,9 @@ def page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Page]:
     """What is exported of a ledger that has seen a little of everything."""
     with pytest.MonkeyPatch.context() as patch:
         patch.chdir(tmp_path_factory.mktemp("ledger"))
-        with Redrive() as app:
+        shop = Shop("sqlite:///shop.db", Path.cwd())
+        shop.engine.dispose()
+        with Redrive(shop.url) as app:
             app.init()
             app.handler("mail")(lambda ctx, payload: None)
             app.enqueue("mail", 1, key=1, destination="acme")
@@ -47,6 +50,7 @@ def page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Page]:
             # Dated ahead so that the count cannot expire before the scrape.
             app.ledger.transact_sync(lambda tx, now: stuck.record(tx, now + HOUR, 1, [("mail", 1)]))
         ok("pause", "--destination", "acme", "--reason", "they asked")
+        ok("retention", "install")
         text = ok("metrics").out
         promtool("check", "metrics", text=text)
         yield read(text)

@@ -92,13 +92,18 @@ def sweep_id(policy: str, due_at: int) -> str:
     return f"{policy}:{instant(due_at)}"
 
 
-def admit(target: Target, policy: RetentionPolicy, due_at: int, now: Callable[[], int], queue: Queue) -> str:
-    """Admit a sweep, or finish an interrupted admission, and return its ID. Blocks, and uses constant memory."""
+def admit(
+    target: Target, policy: RetentionPolicy, due_at: int, now: Callable[[], int], queue: Queue, stop: str | None = None
+) -> str:
+    """Admit a sweep, or finish an interrupted admission, and return its ID. Blocks, and uses constant memory.
+
+    If ``stop`` gives a reason, a new sweep is only recorded, and waits for confirmation.
+    """
     sweep, rows = sweep_id(policy.name, due_at), target.rows(policy)
     before, found, many = 0, list[Partition](), FIRST
     with target.writing(lock_ms=PATIENT_MS, statement_ms=LONG_MS, idle_ms=LONG_MS) as db:
         admit_alone(db, sweep)
-        _begin(db, rows, sweep, policy, due_at, now())
+        _begin(db, rows, sweep, policy, due_at, now(), stop)
     while True:
         with target.writing(lock_ms=PATIENT_MS, statement_ms=LONG_MS) as db:
             admit_alone(db, sweep)
@@ -115,7 +120,9 @@ def admit(target: Target, policy: RetentionPolicy, due_at: int, now: Callable[[]
             queue(found)
 
 
-def _begin(db: Connection, rows: Rows, sweep: str, policy: RetentionPolicy, due_at: int, now: int) -> None:
+def _begin(
+    db: Connection, rows: Rows, sweep: str, policy: RetentionPolicy, due_at: int, now: int, stop: str | None
+) -> None:
     """Record the sweep's subject and cutoff, unless it has already begun. Neither can widen afterwards."""
     if db.execute(sa.select(SWEEP.c.sweep).where(SWEEP.c.sweep == sweep)).first() is not None:
         return
@@ -136,6 +143,8 @@ def _begin(db: Connection, rows: Rows, sweep: str, policy: RetentionPolicy, due_
         "admitted_cutoff_at": cutoff_at,
         "cutoff_at": cutoff_at,
         "secret": secrets.token_hex(16),
+        "cancelled_at": None if stop is None else now,
+        "cancelled_why": stop,
     }
     db.execute(sa.insert(SWEEP).values(**frozen, began_at=now, partitions=0, queued=0))
     if policy.divide is not None:

@@ -1,8 +1,9 @@
-"""What in a live schema is in the way of a policy, looked at before anything is deleted."""
+"""Check a policy against the live schema before anything is deleted."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import json
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -11,9 +12,11 @@ from sqlalchemy import Connection, and_
 from sqlalchemy.sql.elements import quoted_name
 from sqlalchemy.types import NullType
 
+from redrive.cleanup import privileges
 from redrive.cleanup.columns import moment, quoted, split_name, table_of, types_of
-from redrive.cleanup.graph import Graph
+from redrive.cleanup.graph import Graph, Reference
 from redrive.cleanup.hold_check import Problem, try_hold
+from redrive.cleanup.impact import short_period
 from redrive.cleanup.policy import UNITS, RetentionPolicy
 from redrive.cleanup.references import Catalog
 from redrive.cleanup.rows import Rows
@@ -23,57 +26,74 @@ from redrive.errors import ConfigError
 from redrive.ledger.records import Record
 
 SAMPLE: Final = 1000
-"""How many of the newest rows are read to see how ages are written."""
+"""The number of recent rows that are read to check the format of their times."""
 
 
 @dataclass(frozen=True, slots=True)
 class Finding(Record):
-    """One thing about a policy's tables."""
+    """An error or a note about a policy's tables."""
 
     policy: str
     stops: bool
-    """Whether no sweep begins before it is put right."""
+    """Whether it must be fixed before a sweep can begin."""
     what: str
     hint: str | None = None
 
 
 def look(db: Connection, policy: RetentionPolicy) -> Iterator[Finding]:
-    """What is wrong, and what is good to know."""
+    """Yield the errors and notes for a policy."""
     try:
-        check_installed(db)
-        rows = Rows.of(db, policy)
-        for guard in rows.graph.guards:
-            hold_version(db, guard, "")
+        for problem in _problems(db, policy):
+            yield Finding(policy.name, *problem)
     except ConfigError as exc:
         yield Finding(policy.name, True, exc.message, exc.hint)
+
+
+def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
+    if warning := short_period(policy):
+        yield False, warning, None
+    check_installed(db)
+    if denied := privileges.missing(db, privileges.to_resolve(policy)):
+        yield from denied
         return
-    for stops, what, hint in (
-        *_indexes(db, rows.graph),
-        *_references(rows.graph),
-        *_columns(db, policy),
-        *_ages(db, policy),
-        *_releases(db, policy),
-        *hidden_health(db, policy),
-        *_impatience(db, policy),
-        *try_hold(db, rows, policy),
-    ):
-        yield Finding(policy.name, stops, what, hint)
+    rows = Rows.of(db, policy)
+    yield from _indexes(db, rows.graph)
+    yield from _references(rows.graph)
+    if denied := privileges.missing(db, privileges.to_sweep(rows.graph)):
+        yield from denied
+        return
+    for guard in rows.graph.guards:
+        hold_version(db, guard, "")
+    for check in (_columns, _ages, _releases, hidden_health, _lock_timeout):
+        yield from check(db, policy)
+    yield from try_hold(db, rows, policy)
 
 
 def _indexes(db: Connection, graph: Graph) -> Iterator[Problem]:
     """Report a key that does not identify one row, and missing indexes."""
     catalog, swept = Catalog(db), graph.policy.table
     if graph.is_postgres and (heir := db.scalar(statement("heirs"), {"name": quoted(swept)})):
-        yield True, f"rows of {heir}, which inherits from {swept}, would go too", "name a table without heirs"
+        yield (
+            True,
+            f"rows of {heir}, which inherits from {swept}, would be deleted too",
+            "sweep each inheriting table with its own policy",
+        )
     if not graph.unique:
         hint = "set key to the columns of a unique index; on a partitioned table, it includes the partition columns"
         yield True, f"{swept}.{', '.join(graph.key)} is not unique", hint
+    for table, columns, needed in missing_indexes(catalog, graph):
+        hint = f"without it, every batch scans the table: {create_index(db, table, columns)}"
+        yield True, f"{table} has no index that begins with {', '.join(needed)}", hint
+
+
+def missing_indexes(catalog: Catalog, graph: Graph) -> Iterator[tuple[str, tuple[str, ...], tuple[str, ...]]]:
+    """Yield each index without which batches would scan a table: the table, its ideal columns and the required ones."""
     for table, columns, count in graph.indexes():
         needed = columns[:count]
         # A composite reference can be looked up by any of its columns.
         choices = [needed] if table == graph.root.table else [(name,) for name in columns]
         if not any(catalog.has_index(table, one) for one in choices):
-            yield True, f"{table} has no index that begins with {', '.join(needed)}", _make_index(db, table, columns)
+            yield table, columns, needed
 
 
 def _references(graph: Graph) -> Iterator[Problem]:
@@ -82,13 +102,21 @@ def _references(graph: Graph) -> Iterator[Problem]:
         if not node.declared:
             yield False, f"rows of {node.table} are deleted with {node.path[-1].parent} by ON DELETE CASCADE", None
         for one in node.references:
-            hint = "to delete the referring rows too, declare them in children"
-            if one.is_hold:
-                hint = "use ON DELETE SET NULL, so that a released hold no longer keeps its row"
             name = f"{one.link.table}.{', '.join(one.link.columns)}"
-            yield False, f"a row of {node.table} stays while {name} refers to it", None if one.unless else hint
+            yield False, f"a row of {node.table} stays while {name} refers to it", _unblock(one)
     for link in graph.nullified:
         yield False, f"{link.table}.{', '.join(link.columns)} is reset when its row of {link.parent} is deleted", None
+
+
+def _unblock(reference: Reference) -> str | None:
+    """Suggest how to stop a reference from keeping rows."""
+    link = reference.link
+    if reference.is_hold:
+        return "use ON DELETE SET NULL, so that a released hold no longer keeps its row"
+    if reference.unless or link.table == link.parent:
+        return None
+    column = json.dumps(link.columns if link.columns[1:] else link.columns[0])
+    return f'to delete both, add {{ table = "{link.table}", column = {column} }} to the children of {link.parent}'
 
 
 def _columns(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
@@ -98,13 +126,17 @@ def _columns(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     schema, table = split_name(policy.table)
     for column in sa.inspect(db).get_columns(table, schema):
         if column["name"] in (policy.tenant, policy.age) and column["nullable"]:
-            yield False, f"rows without {policy.table}.{column['name']} never go", None
+            yield False, f"rows without {policy.table}.{column['name']} never expire", None
         if column["name"] in [name for name, value in policy.anonymise if value is None] and not column["nullable"]:
-            yield True, f"{policy.table}.{column['name']} cannot be empty", 'as in anonymise = { name = "deleted" }'
+            yield (
+                True,
+                f"{policy.table}.{column['name']} cannot be NULL",
+                f'use anonymise = {{ {column["name"]} = "deleted" }}',
+            )
 
 
 def _releases(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
-    """Cases that do not say whether they are over as the policy reads it."""
+    """Report release times that are unreadable or ambiguous."""
     holds = policy.holds
     if holds is None or holds.released is None:
         return
@@ -115,26 +147,28 @@ def _releases(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
         return
     released = table_of(holds.table, {holds.released: NullType()}).c[holds.released]
     if db.scalar(sa.select(sa.exists().where(sa.func.typeof(released) == "text", moment(released).is_(None)))):
-        yield False, f"some cases hold for ever: their {name} cannot be read", "times are ISO 8601"
+        yield False, f"some holds never end: their {name} cannot be read", "store times in ISO 8601 format"
 
 
 def _ages(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
-    """Ages that are not what the policy takes them for: their rows would never go, or all of them at once."""
+    """Report times in the wrong format or unit, with which no row or every row would expire."""
     schema, table = split_name(policy.table)
     rows = sa.table(quoted_name(table, True), sa.column(policy.key_columns[-1]), sa.column(policy.age), schema=schema)
     key, age = rows.c[policy.key_columns[-1]], rows.c[policy.age]
     has_time = age > 0 if policy.unit else age.is_not(None)
     newest = sa.select(age.label("age")).where(has_time).order_by(key.desc()).limit(SAMPLE).subquery()
     name, unit = f"{policy.table}.{policy.age}", policy.unit
-    if db.dialect.name == "sqlite":  # whose columns take anything
+    if db.dialect.name == "sqlite":  # SQLite columns accept any value
         kind = sa.func.typeof(newest.c.age)
         fits = kind.in_(("integer", "real")) if unit else and_(kind == "text", moment(newest.c.age).is_not(None))
         count, read = db.execute(sa.select(sa.func.count(), sa.func.count().filter(fits))).one()
         if read < count:
             hint = (
-                "the policy has a unit, which is for numbers" if unit else 'times are ISO 8601; numbers need unit = "s"'
+                "remove unit, which applies only to numbers"
+                if unit
+                else 'store ISO 8601 text, or set unit = "s", "ms" or "us"'
             )
-            yield not read, f"{'some' if read else 'all'} rows never go: their {name} cannot be read", hint
+            yield not read, f"{'some' if read else 'all'} rows never expire: their {name} cannot be read", hint
             return
     if unit:
         last = db.scalar(sa.select(sa.func.max(newest.c.age)))
@@ -143,23 +177,23 @@ def _ages(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
             yield (
                 True,
                 f"the newest {name} is from {when}, if it counts {unit}",
-                f"is it another of {', '.join(UNITS)}?",
+                f"set unit to the one that the column uses: {', '.join(UNITS)}",
             )
 
 
 def hidden_health(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
-    """Health that the role may not see: PostgreSQL then shows no standbys and no vacuums, and raises no error."""
+    """Report statistics that the role cannot see. PostgreSQL hides them without raising an error."""
     watched = policy.health.replica_lag_us or policy.health.vacuum
     may_see = sa.select(sa.func.pg_has_role("pg_read_all_stats", "USAGE"), sa.func.current_user())
     if watched and db.dialect.name == "postgresql":
         sees, role = db.execute(may_see).one()
         if not sees:
             hint = f"GRANT pg_read_all_stats TO {role}"
-            yield True, "health cannot be looked at: standbys and vacuums are hidden from this role", hint
+            yield True, "health cannot be checked: standbys and vacuums are hidden from this role", hint
 
 
-def _impatience(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
-    """A wait for locks that is too long. Once PostgreSQL looks for deadlocks, it may end the other transaction."""
+def _lock_timeout(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
+    """Report a lock timeout so long that deadlock detection could abort the application's transaction."""
     if db.dialect.name == "postgresql":
         longest = db.execute(statement("deadlock_timeout")).scalar_one()
         if policy.lock_timeout >= longest:
@@ -171,8 +205,9 @@ def _impatience(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
             )
 
 
-def _make_index(db: Connection, table: str, columns: Iterable[str]) -> str:
+def create_index(db: Connection, table: str, columns: Sequence[str]) -> str:
+    """Return a CREATE INDEX statement."""
     quote = db.dialect.identifier_preparer.quote
     name = quote("_".join((split_name(table)[1], *columns))[:63])
     on = f"{'.'.join(map(quote, table.split('.')))} ({', '.join(map(quote, columns))})"
-    return f"without it each batch reads it all: CREATE INDEX {name} ON {on}"
+    return f"CREATE INDEX {name} ON {on}"

@@ -1,4 +1,4 @@
-"""How long a policy's next sweep will take: its partitions over the ceiling ``min(R, W / S)``."""
+"""Estimate the duration of a policy's next sweep from its partitions and the maximum throughput, ``min(R, W / S)``."""
 
 from __future__ import annotations
 
@@ -21,24 +21,24 @@ from redrive.ledger.tx import Tx
 
 @dataclass(frozen=True, slots=True)
 class Forecast(Record):
-    """What is known of a policy's next sweep. None is not known."""
+    """The estimate for a policy's next sweep. Unknown values are None."""
 
     policy: str
     partitions: int | None
-    """As many as the last sweep had."""
+    """The number of partitions in the last sweep."""
     partition_us: int | None
-    """S: how long the batches of one took on average, in the last sweep of which any are done."""
+    """S: the mean duration of a partition, in the last sweep that finished any."""
     slots: int
-    """W: how many partitions the workers that run now can do at once."""
+    """W: the number of partitions that the live workers can run at once."""
     rate: str | None
-    """R: how many may start."""
+    """R: the rate limit on starting partitions."""
     per_second: float | None
     """min(R, W / S)."""
     bound: str
-    """What keeps it from being more: ``rate``, ``concurrency``, ``slots``, ``no_worker`` or ``unknown``."""
+    """The limiting factor: ``rate``, ``concurrency``, ``slots``, ``no_worker`` or ``unknown``."""
     takes_us: int | None
     period_us: int | None
-    """From one sweep to the next, by the schedule."""
+    """The interval between scheduled sweeps."""
 
     @property
     def too_long(self) -> bool:
@@ -47,7 +47,7 @@ class Forecast(Record):
 
 
 def forecast(target: Target, policy: RetentionPolicy, ledger: Ledger, period_us: int | None) -> Forecast:
-    """From the policy's last sweeps, and the workers and limits of now."""
+    """Estimate the next sweep from previous sweeps and the current workers and limits."""
     part = PARTITION.c
     mine = SWEEP.c.policy == policy.name, SWEEP.c.partitions > 0
     worked = part.result.not_in((Result.CANCELLED, Result.DISABLED))

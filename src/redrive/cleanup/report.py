@@ -1,10 +1,10 @@
-"""What a sweep did, by what is on record in the swept database; and whether its receipts are whole."""
+"""Progress and results of sweeps, as recorded in the swept database, and verification of their receipts."""
 
 from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import groupby
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.batch import Result, chained
+from redrive.cleanup.batch import BLOCKED, Result, chained
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Rows, Scope
 from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP
@@ -34,28 +34,28 @@ _WORST: Final = (
     "empty",
     "gone",
 )
-"""States of partitions, the worst first. A tenant has the worst that any of its partitions has."""
+"""Partition states, most urgent first. A tenant has the most urgent state of its partitions."""
 Standing = Callable[[str], str]
-"""Says in one word where a delivery stands on the ledger."""
+"""Returns the state of a delivery on the ledger."""
 _UNFINISHED: Final = (None, Result.CANCELLED, Result.DISABLED)
-"""Results of partitions that may have left rows which could go. None: it has not ended."""
+"""Results of partitions that may have left deletable rows. None means that the partition has not ended."""
 
 
 @dataclass(frozen=True, slots=True)
 class SweepView(Record):
-    """One sweep as it stands."""
+    """The current state of a sweep."""
 
     id: str
     policy: str
     policy_version: str
     due_at: int
     cutoff_at: int
-    """Only what is older goes."""
+    """Rows older than this have expired, unless their tenant has its own period."""
     began_at: int
     admitted_at: int | None
-    """When the last of its partitions was on the ledger."""
+    """When its last partition was enqueued."""
     ended_at: int | None
-    """When the last of them was done."""
+    """When its last partition ended."""
     cancelled_at: int | None
     cancelled_by: str | None
     cancelled_why: str | None
@@ -63,103 +63,153 @@ class SweepView(Record):
     done: int
     deleted: int
     children: int
-    """Rows of other tables that referred to them, and went before."""
+    """Rows of other tables that were deleted with the swept rows."""
     held: int
-    """Rows that were left because of a legal hold. Partitions that are not done count in :class:`TenantView` only."""
+    """Expired rows under a legal hold, in finished partitions. :class:`TenantView` also counts unfinished ones."""
     narrowed: int
-    """Rows that were left because the policy keeps them for longer than when the sweep began. Counted likewise."""
+    """Rows of finished partitions that were kept because the retention period was lengthened during the sweep."""
     duration_us: int | None = None
-    """From its beginning to the end of its last partition."""
+    """The time from its start to the end of its last partition."""
     disabled: int = 0
-    """Partitions that ended because the policy had been switched off, or was about something else."""
+    """Partitions that ended early because the policy was disabled or changed."""
+    blocked: int = 0
+    """Expired rows that were kept because another row refers to them, or because a child has not expired."""
+    awaits_confirmation: bool = False
+    """Whether the sweep exceeds ``max_share``. It deletes nothing until it is confirmed."""
+    problem: str | None = None
+    """The reason why the sweep is incomplete and needs an operator. None if it is complete or still progressing."""
 
     @property
     def is_whole(self) -> bool:
-        """Whether every partition has dealt with its rows: ``held`` and ``narrowed`` then say all that was left."""
-        return self.ended_at is not None and self.cancelled_at is None and not self.disabled
+        """Whether the sweep is complete, so that ``held`` and ``narrowed`` account for every row that it left."""
+        return self.ended_at is not None and self.cancelled_at is None and not self.disabled and not self.blocked
 
     @property
     def open(self) -> int:
-        """Partitions that are not done."""
+        """The number of unfinished partitions."""
         return self.partitions - self.done
 
 
 @dataclass(frozen=True, slots=True)
 class TenantView(Record):
-    """What a sweep did with one tenant's rows."""
+    """The result of a sweep for one tenant."""
 
     tenant: str
     state: str
-    """``done``, or why there was nothing to do (``empty``, ``gone``, ``held``, ``narrowed``, ``disabled``,
-    ``cancelled``); or, of what is not done, how it stands on the ledger: ``waiting``, ``running``, ``dead``."""
+    """``done``; ``blocked`` if rows of other tables prevented deletions; ``empty``, ``gone``, ``held``, ``narrowed``,
+    ``disabled`` or ``cancelled`` if there was nothing to do; or ``waiting``, ``running`` or ``dead`` if unfinished.
+    """
     eligible: int
     deleted: int
     held: int
     narrowed: int
     remaining: int
-    """Rows that are old enough, and neither gone nor held."""
+    """Expired rows that are neither deleted nor held."""
     problem: str | None
-    """What the last attempt ran into."""
+    """The last attempt's error, or the tables that block rows."""
     delivery: str
-    """The delivery that is in this state."""
+    """The delivery that determines ``state``."""
     failed: int = 0
-    """Of the remaining rows, those of dead letters: nothing tries them again by itself."""
+    """Remaining rows in dead-lettered partitions, which are not retried automatically."""
     policy_version: str | None = None
-    """The policy by which its last batch went."""
+    """The policy version that the last batch used."""
     hold_version: int | None = None
-    """What that batch saw of holds: how often any on the tenant's rows had been placed or changed."""
+    """The number of changes to the tenant's holds, as seen by the last batch."""
     took_us: int | None = None
-    """What its batches took, without the time between them."""
+    """The total duration of the batches, excluding pauses between them."""
+    blocked: int = 0
+    """Remaining rows that another row refers to, or that have an unexpired child."""
 
 
 @dataclass(frozen=True, slots=True)
 class Proof(Record):
-    """Whether what is on record of a sweep agrees with itself."""
+    """The result of verifying a sweep's receipts."""
 
     sweep: str
     receipts: int
     deleted: int
     digest: str
-    """Over all receipts. Kept elsewhere, it shows that none was changed since."""
+    """A digest of all receipts. Store it elsewhere to detect later changes."""
     problems: tuple[str, ...]
 
 
 def row_of(db: Connection, sweep: str) -> Any:
-    """A sweep's row. Raises :class:`NotFound`."""
+    """Return a sweep's row. Raises :class:`NotFound`."""
     row = db.execute(sa.select(SWEEP).where(SWEEP.c.sweep == sweep)).one_or_none()
     if row is None:
         raise NotFound(f"there is no sweep {sweep!r}", param="sweep", hint="see: redrive sweep list")
     return row
 
 
+def awaits_confirmation(row: Any) -> bool:
+    """Return whether ``max_share`` stopped a sweep.
+
+    This is stored as a cancellation without an actor, which needs no new column and stops workers of older releases.
+    """
+    return row.cancelled_at is not None and row.cancelled_by is None
+
+
 def view(db: Connection, row: Any) -> SweepView:
-    """A sweep with what its partitions add up to."""
+    """Build a sweep's view from its row and the totals of its partitions."""
     part = PARTITION.c
-    sums = [sa.func.coalesce(sa.func.sum(part[name]), 0) for name in ("deleted", "children", "held", "narrowed")]
+    columns = (part.deleted, part.children, part.held, part.narrowed, BLOCKED)
+    sums = [sa.func.coalesce(sa.func.sum(column), 0) for column in columns]
     off = sa.func.count().filter(part.result == Result.DISABLED)
     counts = sa.select(sa.func.max(part.ended_at), sa.func.count(part.result), off, *sums)
-    last, done, disabled, deleted, children, held, narrowed = db.execute(counts.where(part.sweep == row.sweep)).one()
+    last, done, disabled, *totals = db.execute(counts.where(part.sweep == row.sweep)).one()
+    deleted, children, held, narrowed, blocked = map(int, totals)
     ended_at = last if row.admitted_at is not None and done == row.partitions else None
     ended_at = ended_at or (row.admitted_at if not row.partitions else None)
     took = None if ended_at is None else max(0, ended_at - row.began_at)
-    told = (row.sweep, row.policy, row.policy_version, row.due_at, row.cutoff_at, row.began_at, row.admitted_at)
-    why = (row.cancelled_at, row.cancelled_by, row.cancelled_why)
-    rows = (int(deleted), int(children), int(held), int(narrowed))
-    return SweepView(*told, ended_at, *why, row.partitions, done, *rows, took, disabled)
+    start = (row.sweep, row.policy, row.policy_version, row.due_at, row.cutoff_at, row.began_at, row.admitted_at)
+    cancellation = (row.cancelled_at, row.cancelled_by, row.cancelled_why)
+    rows = (deleted, children, held, narrowed)
+    found = SweepView(*start, ended_at, *cancellation, row.partitions, done, *rows, took, disabled, blocked)
+    if awaits_confirmation(row):
+        return replace(
+            found, cancelled_at=None, cancelled_why=None, awaits_confirmation=True, problem=row.cancelled_why
+        )
+    return replace(found, problem=_problem(db, found))
+
+
+def _problem(db: Connection, sweep: SweepView) -> str | None:
+    if sweep.cancelled_at is not None:
+        return f"cancelled by {sweep.cancelled_by}: {sweep.cancelled_why}"
+    if sweep.disabled:
+        return "the policy was disabled or changed before all partitions had finished"
+    if not sweep.blocked:
+        return None
+    blocked = sa.select(PARTITION.c.bounds).where(PARTITION.c.sweep == sweep.id, BLOCKED > 0).limit(PAGE)
+    tables = sorted({table for bounds in db.scalars(blocked) for table in bounds["blocked_by"]})
+    return f"{sweep.blocked:,} expired {'row is' if sweep.blocked == 1 else 'rows are'} blocked by {', '.join(tables)}"
+
+
+def last_complete(db: Connection, policy: str) -> int | None:
+    """Return the time at which a policy's latest complete sweep ended."""
+    part = PARTITION.c
+    left_rows = sa.or_(part.result.is_(None), part.result == Result.DISABLED, BLOCKED > 0)
+    complete = sa.select(SWEEP).where(
+        SWEEP.c.policy == policy,
+        SWEEP.c.admitted_at.is_not(None),
+        SWEEP.c.cancelled_at.is_(None),
+        ~sa.exists().where(part.sweep == SWEEP.c.sweep, left_rows),
+    )
+    row = db.execute(complete.order_by(SWEEP.c.due_at.desc()).limit(1)).first()
+    return None if row is None else view(db, row).ended_at
 
 
 def broken(db: Connection, sweep: str, standing: Standing) -> str | None:
-    """A tenant whose partition is a dead letter, and what that ran into. Looks at the first few with a problem."""
+    """Describe an unfinished partition that will not be retried. Examines a few, starting with those with errors."""
     part = PARTITION.c
-    failed = sa.select(part.delivery, part.tenant, part.problem).where(
-        part.sweep == sweep, part.result.is_(None), part.problem.is_not(None)
-    )
-    found = db.execute(failed.order_by(part.number).limit(_LOOKED)).all()
-    return next((f"{one.tenant}: {one.problem}" for one in found if standing(one.delivery) == "dead"), None)
+    unfinished = sa.select(part.delivery, part.tenant, part.problem).where(part.sweep == sweep, part.result.is_(None))
+    for one in db.execute(unfinished.order_by(part.problem.is_(None), part.number).limit(_LOOKED)).all():
+        if (state := standing(one.delivery)) in ("dead", "cancelled"):
+            return f"{one.tenant}: {one.problem or f'delivery {one.delivery} is {state}'}"
+    return None
 
 
 def receipts(db: Connection, sweep: str) -> int:
-    """How many batches a sweep has had: each has left a receipt."""
+    """Count a sweep's receipts, one per batch."""
     batches = sa.select(sa.func.coalesce(sa.func.sum(PARTITION.c.batches), 0)).where(PARTITION.c.sweep == sweep)
     return int(db.execute(batches).scalar_one())
 
@@ -167,9 +217,9 @@ def receipts(db: Connection, sweep: str) -> int:
 def tenants(
     db: Connection, policy: RetentionPolicy, rows: Rows, sweep: str, standing: Standing, after: str | None = None
 ) -> Iterator[TenantView]:
-    """What became of each tenant's rows, in the order in which tenants were admitted; of those ``after`` one."""
+    """Yield each tenant's result in admission order, optionally starting ``after`` a tenant."""
     row, last = row_of(db, sweep), 0
-    # A policy that is about something else by now cannot tell what is left of this.
+    # A changed policy would count different rows.
     counted = rows if policy.may_do(row.subject) else None
     if after is not None:
         own = sa.select(sa.func.max(PARTITION.c.number)).where(PARTITION.c.sweep == sweep, PARTITION.c.tenant == after)
@@ -182,35 +232,38 @@ def tenants(
         deleted, narrowed = sum(one.part.deleted for one in seen), sum(one.part.narrowed for one in seen)
         held, left = sum(one.held for one in seen), sum(one.left for one in seen)
         failed = sum(one.left for one in seen if one.state == "dead")
+        blocked = sum(one.blocked for one in seen)
         counts = (deleted + held + narrowed + left, deleted, held, narrowed, left)
         newest = max((one.part for one in seen), key=lambda part: part.ended_at or part.began_at or 0)
         by = (newest.policy_version, newest.hold_version, sum(one.part.took_us or 0 for one in seen) or None)
         problem = worst.part.problem
         if counted is None and any(one.part.result in _UNFINISHED for one in seen):
-            problem = problem or "what remains is not counted: the policy is about something else by now"
-        yield TenantView(tenant, worst.state, *counts, problem, worst.part.delivery, failed, *by)
+            problem = problem or "remaining rows are not counted because the policy has changed"
+        yield TenantView(tenant, worst.state, *counts, problem, worst.part.delivery, failed, *by, blocked)
 
 
 class _Stands(NamedTuple):
-    """How a partition stands, and how many of its rows are held, and not dealt with."""
+    """A partition's state, with its held and remaining rows."""
 
     state: str
     part: Any
     held: int
     left: int
+    blocked: int
 
 
 def _stands(db: Connection, rows: Rows | None, cutoff_at: int, part: Any, standing: Standing) -> _Stands:
-    """Of a partition that is not done, its rows are counted as they are now."""
+    """Return a partition's recorded counts, or count its rows now if it is unfinished."""
     state = part.result or standing(part.delivery)
     if part.result not in _UNFINISHED or rows is None:
-        return _Stands(state, part, part.held, 0)
-    due, free = db.execute(*rows.left(Scope.of(part.bounds, cutoff_at))).one()
-    return _Stands(state, part, due - free, free)
+        blocked = part.bounds.get("blocked", 0)
+        return _Stands("blocked" if blocked else state, part, part.held, blocked, blocked)
+    counts = rows.count(db, Scope.of(part.bounds, cutoff_at))
+    return _Stands(state, part, counts.held, counts.free + counts.blocked, counts.blocked)
 
 
 def prove(db: Connection, sweep: str) -> Proof:
-    """Recompute the chain of each partition's receipts, and add them up."""
+    """Recompute each partition's receipt chain and totals."""
     listed = row_of(db, sweep).partitions
     receipts, deleted, problems, whole = 0, 0, list[str](), hashlib.sha256(sweep.encode())
     expected = 1
@@ -230,7 +283,7 @@ def prove(db: Connection, sweep: str) -> Proof:
 
 
 def _missing(expected: int, found: int) -> Iterable[str]:
-    """Partitions are numbered from 1 on, without a gap."""
+    """Report a gap in the partition numbers."""
     if found == expected + 1:
         yield f"partition {expected} is missing"
     elif found > expected:
@@ -238,7 +291,7 @@ def _missing(expected: int, found: int) -> Iterable[str]:
 
 
 def _orphaned(db: Connection, sweep: str) -> Iterable[str]:
-    """Receipts whose partition is missing tell what it did."""
+    """Report receipts whose partition is missing."""
     mine = PARTITION.c.sweep == RECEIPT.c.sweep, PARTITION.c.number == RECEIPT.c.partition
     sums = sa.select(sa.func.count(), sa.func.coalesce(sa.func.sum(RECEIPT.c.deleted), 0))
     count, deleted = db.execute(sums.where(RECEIPT.c.sweep == sweep, ~sa.exists().where(*mine))).one()
@@ -264,7 +317,7 @@ def _wrong(part: Any, receipts: Sequence[Any]) -> Iterable[str]:
 
 
 def _partitions(db: Connection, sweep: str, last: int = 0) -> Iterator[Any]:
-    """Those after number ``last``, in flat memory."""
+    """Yield the partitions after number ``last``, using constant memory."""
     while True:
         more = sa.select(PARTITION).where(PARTITION.c.sweep == sweep, PARTITION.c.number > last)
         page = db.execute(more.order_by(PARTITION.c.number).limit(PAGE)).all()

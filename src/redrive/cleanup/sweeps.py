@@ -1,57 +1,73 @@
-"""What is asked of sweeps, and done with them."""
+"""The operator interface to sweeps: check, plan, run, confirm and report."""
 
 from __future__ import annotations
 
-from collections import Counter
+import json
+import logging
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 from typing import Any
 
 import sqlalchemy as sa
 
+from redrive.cleanup import confirmation, privileges
 from redrive.cleanup import ledger_retention as own
 from redrive.cleanup import report as evidence
 from redrive.cleanup.admission import CHUNK, Partition, Queue, admit, sweep_id
 from redrive.cleanup.batch import Result, first_statement
 from redrive.cleanup.check import Finding, look
 from redrive.cleanup.cleaner import Cleaner
-from redrive.cleanup.custom_partitions import partitions
 from redrive.cleanup.explain import explain
 from redrive.cleanup.forecast import Forecast, forecast
+from redrive.cleanup.impact import Impact, measure, short_period
+from redrive.cleanup.monitor import Monitor
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.report import Proof, Standing, SweepView, TenantView, row_of, view
+from redrive.cleanup.report import Proof, Standing, SweepView, TenantView, awaits_confirmation, row_of, view
 from redrive.cleanup.rows import Scope, Value
 from redrive.cleanup.schema import guarded_tables
+from redrive.cleanup.suggest import suggest
+from redrive.cleanup.survey import scopes
 from redrive.cleanup.tables import PARTITION, SWEEP, admit_alone, check_installed, install, stop_batches
-from redrive.cleanup.target import PATIENT_MS, Target, Targets, explained
+from redrive.cleanup.target import LONG_MS, PATIENT_MS, Target, Targets, explained
 from redrive.domain.actor import Role, permit
 from redrive.domain.handlers import OWN_RETENTION
+from redrive.domain.metrics import SweepBacklog
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason, utc_us
-from redrive.errors import ConfigError, Conflict, InvalidInput, NotFound
+from redrive.errors import ConfigError, Conflict, InvalidInput, NotFound, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import Record
 from redrive.ledger.tables.audit import append_audit
 
+_log = logging.getLogger("redrive.cleanup")
+
 
 @dataclass(frozen=True, slots=True)
 class Due(Record):
-    """What a sweep would find of one tenant."""
+    """One tenant's expired rows."""
 
     tenant: str
     eligible: int
-    """Rows that are old enough."""
+    """All expired rows, including held and blocked ones."""
     held: int
-    """Of these, how many are under a legal hold."""
+    """Expired rows under a legal hold."""
+    blocked: int = 0
+    """Expired rows that another row refers to, or that have an unexpired child."""
+
+    @property
+    def removable(self) -> int:
+        """Expired rows that are neither held nor blocked."""
+        return self.eligible - self.held - self.blocked
 
 
 class Sweeps:
     """The sweeps of an application's policies. Methods block.
 
-    ``queue`` puts partitions on the ledger, ``standing`` says where a delivery stands there, and ``period`` how long it
-    is from one sweep of a policy to the next, in microseconds.
+    ``queue`` enqueues partitions, ``standing`` returns a delivery's state, and ``period`` returns the interval between
+    a policy's scheduled sweeps in microseconds.
     """
 
     def __init__(
@@ -69,10 +85,15 @@ class Sweeps:
         self._queue = queue
         self._standing = standing
         self._period = period
+        self._monitor = Monitor(self._backlog)
         self.cleaner = Cleaner(policies, targets, ledger)
 
+    def policy_names(self) -> Sequence[str]:
+        """Return the names of the policies."""
+        return sorted(self._policies)
+
     def policy(self, name: str) -> RetentionPolicy:
-        """Raises :class:`NotFound`."""
+        """Return a policy by name. Raises :class:`NotFound`."""
         if name == OWN_RETENTION:
             return own.policy(self._ledger())
         if name not in self._policies:
@@ -85,52 +106,65 @@ class Sweeps:
         return self._policies[name]
 
     def _rule(self, name: str) -> RetentionPolicy:
-        """A policy that sweeps are made by."""
+        """Return a policy, refusing the ledger's own retention."""
         if name == OWN_RETENTION:
             raise InvalidInput(
-                "the ledger's own retention is no sweep of a table",
+                "the ledger's own retention is not a cleanup policy",
                 param="policy",
-                hint="redrive purge does it now, and with --dry-run counts; redrive audit verify proves what it did",
+                hint="run it with redrive purge, preview it with --dry-run, and verify it with redrive audit verify",
             )
         return self.policy(name)
 
     # Before anything is deleted.
 
     @explained()
-    def install(self) -> Sequence[str]:
-        """Put redrive's tables into the swept databases, and triggers on their tables of holds; safe to repeat.
+    def suggest(self, table: str, *, database: str | None = None) -> str:
+        """Draft a commented TOML policy for a table. ``database`` is a URL or ``env:NAME``, by default the ledger's."""
+        with self._targets.of(RetentionPolicy(table, table, None, "", 0, None, database=database)).reading() as db:
+            return suggest(db, table, database)
 
-        Returns the names of the policies.
-        """
+    @explained()
+    def install(self) -> Sequence[str]:
+        """Create redrive's tables and hold triggers in the swept databases, and return the policy names. Idempotent."""
         for target, policies in self._by_target():
             target.altering(partial(_install, policies))
         return sorted(self._policies)
 
     @explained()
     def check(self, policy: str | None = None) -> Sequence[Finding]:
-        """What the live schemas have that is in the way of policies, or good to know."""
+        """Check one policy, or all of them, against the live schema. See also :meth:`impact`."""
         found: list[Finding] = []
         for rule in self._policies.values() if policy is None else [self._rule(policy)]:
             with self._targets.of(rule).trying() as db:
                 found += look(db, rule)
         return found
 
+    @explained()
+    def impact(self, policy: str, at: datetime | None = None) -> Impact:
+        """Return a sweep's cutoff, its effect on each table, and the open holds. Reads the affected tables in full."""
+        return self._impact(self._rule(policy), self._due(at))
+
+    def _impact(self, rule: RetentionPolicy, due_at: int) -> Impact:
+        target = self._targets.of(rule)
+        rows = target.rows(_undivided(rule))
+        with target.reading(snapshot=True) as db:
+            for _, what, hint in privileges.missing(db, privileges.to_count(rows.graph)):
+                raise ConfigError(what, param="cleanup", hint=hint)
+            return replace(measure(db, rows, due_at - rule.keep_us), upper_bound=rule.divide is not None)
+
     def plan(self, policy: str, at: datetime | None = None, after: str | None = None) -> Iterator[Due]:
-        """What a sweep would find, tenant by tenant, or of those ``after`` one. Deletes nothing, and keeps nobody
-        waiting.
-        """
+        """Count each tenant's expired rows, optionally starting ``after`` a tenant. Deletes and locks no rows."""
         rule = self._rule(policy)
         target = self._targets.of(rule)
         with explained():
             rows, cutoff_at = target.rows(rule), self._due(at) - rule.keep_us
         if rule.divide is not None:
-            due, held = Counter[str](), Counter[str]()
+            totals = defaultdict[str, Counter[str]](Counter)
             with explained(), target.reading() as db:
-                for bounds in partitions(db, rows, rule.divide, cutoff_at):
-                    count, free = db.execute(*rows.left(Scope.of(bounds, cutoff_at))).one()
-                    due[str(bounds["tenant"])] += count
-                    held[str(bounds["tenant"])] += count - free
-            yield from (Due(one, due[one], held[one]) for one in sorted(due) if due[one] and one > (after or ""))
+                for scope in scopes(db, rows, cutoff_at):
+                    if str(scope.tenant) > (after or "") and (counts := rows.count(db, scope)).due:
+                        totals[str(scope.tenant)].update(eligible=counts.due, held=counts.held, blocked=counts.blocked)
+            yield from (Due(name, **totals[name]) for name in sorted(totals))
             return
         last: Value | None = after
         while True:
@@ -138,15 +172,15 @@ class Sweeps:
                 tenants = db.execute(*rows.tenants(last, cutoff_at, CHUNK)).all()
                 for tenant, has_old_rows, _ in tenants:
                     if has_old_rows:
-                        due, free = db.execute(*rows.left(Scope(tenant, cutoff_at))).one()
-                        yield Due(str(tenant), due, due - free)
+                        counts = rows.count(db, Scope(tenant, cutoff_at))
+                        yield Due(str(tenant), counts.due, counts.held, counts.blocked)
             if not tenants:
                 return
             last = tenants[-1][0]
 
     @explained()
     def explain(self, policy: str, at: datetime | None = None) -> Sequence[str]:
-        """How the database finds the rows of a batch: its query plan for the first tenant that has old ones."""
+        """Return the query plan of a batch for the first tenant that has expired rows."""
         rule = self._rule(policy)
         target = self._targets.of(rule)
         rows, cutoff_at = target.rows(rule), self._due(at) - rule.keep_us
@@ -156,42 +190,73 @@ class Sweeps:
 
     @explained()
     def forecast(self, policy: str) -> Forecast:
-        """How long the policy's next sweep will take, by what its last ones took and what the fleet can do."""
+        """Estimate the duration of the policy's next sweep."""
         rule = self._rule(policy)
         target = self._targets.of(rule)
         return forecast(target, rule, self._ledger(), self._period(policy))
 
-    # Doing it.
+    # Running.
 
     @explained()
     def run(self, policy: str, at: datetime | None = None, *, actor: str | None = None) -> SweepView:
-        """Admit a sweep; workers do the rest. For the same ``at`` it is the same sweep, however often it is asked for.
+        """Start a sweep, which workers then carry out. Idempotent for the same ``at``.
 
-        ``at`` is the time that it is named after, to the second, and that ages are counted from; now if it is absent.
-        Raises :class:`ConfigError` for the first finding of :meth:`check` that stops it.
+        ``at`` names the sweep and is the time from which ages are counted, by default now. A sweep that exceeds
+        ``max_share`` is returned with ``awaits_confirmation`` set. Raises :class:`ConfigError` if :meth:`check` fails.
         """
         if actor is not None:
             permit(actor, Role.ADMIN, "run sweeps", None)
         rule, due_at = self._rule(policy), self._due(at)
         target = self._targets.of(rule)
-        with target.trying() as db:
-            for finding in look(db, rule):
-                if finding.stops:
-                    raise ConfigError(finding.what, param="cleanup", hint=finding.hint)
+        self._require_ready(rule)
+        sweep, stop = sweep_id(policy, due_at), self._over_limit(rule, due_at)
         if actor is not None:
-            self._audit("sweep.run", sweep_id(policy, due_at), None, actor)
+            self._audit("sweep.run", sweep, None, actor)
+        found = self.show(admit(target, rule, due_at, self._now, self._queue, stop))
+        if actor is None:  # unattended, so the log is the only place to warn
+            if warning := short_period(rule):
+                _log.warning("%s: %s", sweep, warning)
+            if found.awaits_confirmation:
+                _log.warning("%s awaits confirmation: %s", sweep, found.problem)
+        return found
+
+    def _require_ready(self, rule: RetentionPolicy) -> None:
+        for finding in self.check(rule.name):
+            if finding.stops:
+                raise ConfigError(finding.what, param="cleanup", hint=finding.hint)
+
+    def _over_limit(self, rule: RetentionPolicy, due_at: int) -> str | None:
+        return None if rule.max_share is None else self._impact(rule, due_at).over_limit
+
+    @explained()
+    def confirm(self, sweep: str, *, reason: str, actor: str = "library") -> SweepView:
+        """Start a sweep that ``max_share`` stopped, and record the actor, reason and row counts in the audit log.
+
+        Raises :class:`Conflict` if the sweep does not await confirmation, or if its policy has changed.
+        """
+        permit(actor, Role.ADMIN, "confirm sweeps", None)
+        check_reason(reason)
+        rule, target = self._of(sweep)
+        self._require_ready(rule)
+        with target.reading() as db:
+            due_at = confirmation.pending(db, rule, sweep).due_at
+        counts = {one.table: one.affected for one in self._impact(rule, due_at).tables}
+        # The ledger may be another database. Write to it first, so that no deletion lacks its audit entry.
+        self._audit("sweep.confirmed", sweep, reason, actor, json.dumps(counts))
+        with target.writing(lock_ms=PATIENT_MS) as db:
+            confirmation.grant(db, rule, sweep)
         return self.show(admit(target, rule, due_at, self._now, self._queue))
 
     @explained()
     def cancel(self, sweep: str, *, reason: str, actor: str = "library") -> SweepView:
-        """End a sweep where it is: once this has returned, it deletes nothing more."""
+        """Cancel a sweep. It deletes nothing after this method returns."""
         check_reason(reason)
         permit(actor, Role.OPERATOR, "cancel sweeps", None)
         _, target = self._of(sweep)
         with target.writing(lock_ms=PATIENT_MS) as db:
             stop_batches(db, sweep)
             row = row_of(db, sweep)
-            if row.cancelled_at is not None:
+            if row.cancelled_by is not None:
                 raise Conflict(f"{sweep} is cancelled already", param="sweep")
             if view(db, row).ended_at is not None:
                 raise Conflict(f"{sweep} has ended: there is nothing left to cancel", param="sweep")
@@ -202,14 +267,25 @@ class Sweeps:
 
     @explained()
     def resume(self, sweep: str, *, reason: str | None = None, actor: str = "library") -> SweepView:
-        """Go on with a sweep that was cancelled, whose admission was cut short, or whose policy was switched off.
+        """Resume a sweep that was cancelled, interrupted during admission, or ended by a disabled policy.
 
-        What is not done is put on the ledger once more, which may have been restored from before.
+        Unfinished partitions are enqueued again, in case the ledger was restored from a backup. A sweep that was
+        cancelled before it started is checked against ``max_share`` again.
         """
         permit(actor, Role.ADMIN, "resume sweeps", None)
         rule, target = self._of(sweep)
+        with target.reading() as db:
+            row = row_of(db, sweep)
+        if awaits_confirmation(row):
+            hint = f"run: redrive sweep confirm {sweep} --reason TEXT"
+            raise Conflict(f"{sweep} awaits confirmation: {row.cancelled_why}", param="sweep", hint=hint)
+        if row.cancelled_at is not None and not row.queued and (stop := self._over_limit(rule, row.due_at)):
+            with target.writing(lock_ms=PATIENT_MS) as db:
+                confirmation.request_again(db, sweep, stop)
+            self._audit("sweep.resumed", sweep, reason, actor)
+            return self.show(sweep)
         last: int | None = 0
-        while last is not None:  # a transaction for each page: on SQLite nobody else writes meanwhile
+        while last is not None:  # one transaction per page, because each blocks other writers on SQLite
             with target.writing(lock_ms=PATIENT_MS) as db:
                 admit_alone(db, sweep)
                 stop_batches(db, sweep)
@@ -220,8 +296,9 @@ class Sweeps:
 
     @staticmethod
     def _reopen(db: sa.Connection, sweep: Any, last: int) -> int | None:
-        """Open the next partitions that ended before their rows were dealt with, and return the number of the last one.
-        They get new deliveries: theirs stay ended. If there are none after ``last``, have all that is open admitted.
+        """Reopen the next page of cancelled or disabled partitions with new deliveries, and return the last number.
+
+        If none follow ``last``, mark the sweep for readmission and return None.
         """
         part = PARTITION.c
         columns = part.delivery, part.number, part.round, part.tenant, part.bounds
@@ -243,13 +320,11 @@ class Sweeps:
             db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep.sweep).values(**cleared, **queued))
         return None
 
-    # What became of it.
+    # Reporting.
 
     @explained()
     def latest(self, policy: str | None = None, limit: int = 100, *, after: str | None = None) -> Sequence[SweepView]:
-        """Sweeps, the latest first; among them what the ledger's own retention took. ``after`` is the ID of the last
-        that was seen.
-        """
+        """List sweeps and ledger purges, newest first. ``after`` is the last ID of the previous page."""
         try:
             seen = None if after is None else _order(self.show(after))
         except NotFound:
@@ -266,24 +341,51 @@ class Sweeps:
                 newest = sa.select(SWEEP).where(SWEEP.c.policy.in_(names)).order_by(SWEEP.c.due_at.desc())
                 if seen is not None:
                     newest = newest.where(SWEEP.c.due_at <= seen[0])
-                # Each policy has one sweep for a due time, so that so many may be in the order of their IDs.
-                found += [view(db, row) for row in db.execute(newest.limit(limit + len(names))).all()]
+                # Up to one sweep per policy shares the cursor's due time and may be filtered out below.
+                found += [self._view(db, row) for row in db.execute(newest.limit(limit + len(names))).all()]
         return sorted((one for one in found if seen is None or _order(one) < seen), key=_order, reverse=True)[:limit]
 
     @explained()
     def show(self, sweep: str) -> SweepView:
-        """One sweep as it stands. Raises :class:`NotFound`."""
+        """Return a sweep's current state. Raises :class:`NotFound`."""
         if own.is_one(sweep):
             return own.show(self._ledger(), sweep)
         _, target = self._of(sweep)
         with target.reading() as db:
             check_installed(db)
-            return view(db, row_of(db, sweep))
+            return self._view(db, row_of(db, sweep))
+
+    def _view(self, db: sa.Connection, row: Any) -> SweepView:
+        found = view(db, row)
+        if found.ended_at is not None or row.cancelled_at is not None:
+            return found
+        return replace(found, problem=evidence.broken(db, found.id, self._standing) or found.problem)
+
+    def problem(self, policy: str) -> str | None:
+        """Return the reason why a policy's latest sweep needs an operator, or None if it does not."""
+        try:
+            latest = self.latest(policy, 1) if policy in self._policies else ()
+        except RedriveError as exc:
+            return f"cannot read the sweeps of {policy}: {exc.message}"
+        if not latest or latest[0].problem is None:
+            return None
+        state = "awaits confirmation" if latest[0].awaits_confirmation else "is incomplete"
+        return f"{latest[0].id} {state}: {latest[0].problem}"
+
+    def backlogs(self) -> Mapping[str, SweepBacklog | None]:
+        """Return each enabled policy's overdue rows and last complete sweep, or None where they are unavailable."""
+        return self._monitor.read(name for name, rule in self._policies.items() if rule.enabled)
+
+    @explained()
+    def _backlog(self, policy: str) -> SweepBacklog:
+        rule, target = self._of(policy)
+        rows, cutoff_at = target.rows(_undivided(rule)), self._due(None) - rule.keep_us
+        with target.reading(statement_ms=LONG_MS) as db:
+            counts = (rows.count(db, scope) for scope in scopes(db, rows, cutoff_at))
+            return SweepBacklog(sum(one.due - one.held for one in counts), evidence.last_complete(db, policy))
 
     def tenants(self, sweep: str, after: str | None = None) -> Iterator[TenantView]:
-        """What became of each tenant's rows, or of those ``after`` one; of the ledger's own, by how deliveries had
-        ended.
-        """
+        """Yield each tenant's result, optionally starting ``after`` a tenant. Ledger purges are grouped by state."""
         if own.is_one(sweep):
             ends = list(own.ends(self._ledger(), sweep))
             yield from ends[next((place for place, end in enumerate(ends, 1) if end.tenant == after), 0) :]
@@ -294,7 +396,7 @@ class Sweeps:
 
     @explained()
     def broken(self, one: SweepView) -> str | None:
-        """Of a sweep that is not over: a tenant whose rows nothing cleans any more, and why."""
+        """Describe a partition of an unfinished sweep that will not be retried, if there is one."""
         if own.is_one(one.id) or one.ended_at is not None or one.cancelled_at is not None:
             return None
         _, target = self._of(one.id)
@@ -303,7 +405,7 @@ class Sweeps:
 
     @explained()
     def receipts(self, sweep: str) -> int:
-        """How many receipts the sweep has left; :meth:`verify` reads them. The ledger's own retention leaves none."""
+        """Count a sweep's receipts. Ledger purges have none."""
         if own.is_one(sweep):
             return 0
         _, target = self._of(sweep)
@@ -312,7 +414,7 @@ class Sweeps:
 
     @explained()
     def verify(self, sweep: str) -> Proof:
-        """Whether the sweep's receipts are whole, and add up."""
+        """Verify the chain and totals of a sweep's receipts."""
         _, target = self._of(sweep)
         with target.reading(snapshot=True) as db:
             check_installed(db)
@@ -325,11 +427,13 @@ class Sweeps:
         now = self._now()
         due_at = (now if at is None else utc_us(at)) // SECOND * SECOND
         if due_at > now:
-            raise InvalidInput("that time has not come yet", param="at", hint="a sweep is for a time that has come")
+            raise InvalidInput("that time has not come yet", param="at", hint="use a past time, or omit it")
         return due_at
 
-    def _audit(self, action: str, sweep: str, reason: str | None, actor: str) -> None:
-        self._ledger().transact_sync(lambda tx, now: append_audit(tx, now, actor, action, f"sweep {sweep}", reason))
+    def _audit(self, action: str, sweep: str, reason: str | None, actor: str, after: str | None = None) -> None:
+        self._ledger().transact_sync(
+            lambda tx, now: append_audit(tx, now, actor, action, f"sweep {sweep}", reason, None, after)
+        )
 
     def _of(self, sweep: str) -> tuple[RetentionPolicy, Target]:
         rule = self._rule(sweep.partition(":")[0])
@@ -343,10 +447,15 @@ class Sweeps:
 
 
 def _install(policies: Sequence[RetentionPolicy], db: sa.Connection) -> None:
-    """Make redrive's tables, and triggers wherever one of the policies has to look for holds."""
+    """Create redrive's tables, and triggers on every table that the policies guard."""
     install(db, dict.fromkeys(guard for policy in policies for guard in guarded_tables(db, policy)))
 
 
+def _undivided(policy: RetentionPolicy) -> RetentionPolicy:
+    """Drop ``divide`` for counting, because applications can rely on one call per sweep."""
+    return replace(policy, divide=None)
+
+
 def _order(one: SweepView) -> tuple[int, str]:
-    """Sweeps are in this order, the last first."""
+    """Return a sweep's sort key."""
     return one.due_at, one.id

@@ -7,6 +7,7 @@ from datetime import datetime
 
 from redrive.cleanup.check import Finding
 from redrive.cleanup.forecast import Forecast
+from redrive.cleanup.impact import Impact
 from redrive.cleanup.report import Proof, SweepView, TenantView
 from redrive.cleanup.sweeps import Due
 from redrive.client.http import Http
@@ -19,9 +20,17 @@ class RemoteSweeps:
     def __init__(self, http: Http) -> None:
         self._http = http
 
+    def policy_names(self) -> Sequence[str]:
+        """Return the names of the server's policies."""
+        return list(self._http.get("/sweeps/policies")["names"])
+
     def check(self, policy: str | None = None) -> Sequence[Finding]:
         """Check cleanup policies against the database schema and return errors and warnings."""
         return [record(Finding, one) for one in self._http.get("/sweeps/findings", policy=policy)["items"]]
+
+    def impact(self, policy: str, at: datetime | None = None) -> Impact:
+        """Return a sweep's cutoff, its effect on each table, and the open holds."""
+        return record(Impact, self._http.get("/sweeps/impact", policy=policy, at=_iso(at)))
 
     def plan(self, policy: str, at: datetime | None = None) -> Iterator[Due]:
         """Count each tenant's expired and held rows, without deleting anything."""
@@ -51,6 +60,10 @@ class RemoteSweeps:
     def verify(self, sweep: str) -> Proof:
         """Verify a sweep's receipts and totals."""
         return record(Proof, self._http.get(f"/sweeps/{sweep}/proof"))
+
+    def confirm(self, sweep: str, *, reason: str, actor: str = "") -> SweepView:
+        """Start a sweep that ``max_share`` stopped."""
+        return record(SweepView, self._http.post(f"/sweeps/{sweep}/confirm", {"reason": reason}))
 
     def cancel(self, sweep: str, *, reason: str, actor: str = "") -> SweepView:
         """Cancel a sweep. It deletes no more rows after this call returns."""

@@ -96,6 +96,7 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/redrives/{id}/resume": Action(redrive.resume, redrive.show, "resume a redrive"),
     "/redrives/{id}/rate": Action(redrive.set_rate, redrive.show, "change the rate of a redrive"),
     "/redrives/{id}/end": Action(redrive.end, redrive.show, "end a redrive"),
+    "/sweeps/{id}/confirm": Action(sweeps.confirm, sweeps.show, "confirm a sweep"),
 }
 
 

@@ -4,9 +4,18 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from redrive.domain.units import SECOND
+
+
+class SweepBacklog(NamedTuple):
+    """How far a cleanup policy is behind."""
+
+    overdue: int
+    """Expired rows that are not under a legal hold."""
+    completed_at: int | None
+    """When the last complete sweep ended."""
 
 
 class Counted(enum.StrEnum):

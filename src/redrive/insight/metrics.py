@@ -10,11 +10,11 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 from redrive import __version__
-from redrive.domain.metrics import ATTEMPT_S, COMPLETION_S, SUM, Counted, bucket_names
+from redrive.domain.metrics import ATTEMPT_S, COMPLETION_S, SUM, Counted, SweepBacklog, bucket_names
 from redrive.domain.release import State
 from redrive.ledger.base import Ledger
 from redrive.ledger.stats import gauges
@@ -29,7 +29,7 @@ _ESCAPES: Final = str.maketrans({"\\": r"\\", "\n": r"\n", '"': r"\""})
 _ONE: Final[Labels] = {}
 
 
-def exposition(ledger: Ledger) -> str:
+def exposition(ledger: Ledger, backlogs: Callable[[], Mapping[str, SweepBacklog | None]] = dict) -> str:
     """Every metric. Blocks for a few statements, whose number and size do not grow with the ledger."""
     begun = time.perf_counter()
     found, totals = ledger.read_sync(lambda tx: (gauges.read(tx, ledger.estimate()), counters.totals(tx)))
@@ -38,6 +38,7 @@ def exposition(ledger: Ledger) -> str:
     _stopped(page, found)
     _releases(page, found)
     _counted(page, found, totals)
+    _sweeps(page, backlogs())
     page.gauge("redrive_scrape_duration_seconds", "How long this answer took", time.perf_counter() - begun)
     return page.text()
 
@@ -153,6 +154,25 @@ def _releases(page: _Page, found: Gauges) -> None:
     page.gauge("redrive_release_items", "Dead letters in them", [({"state": k}, n) for k, n in items.items()])
     rate = sum(release.per_second for release in found.releases if release.state is State.RELEASING)
     page.gauge("redrive_release_rate_limit", "Deliveries a second that they may release", rate)
+
+
+def _sweeps(page: _Page, backlogs: Mapping[str, SweepBacklog | None]) -> None:
+    known = [({"policy": policy}, backlog) for policy, backlog in backlogs.items() if backlog is not None]
+    page.gauge(
+        "redrive_sweep_metrics_up",
+        "Whether the policy's rows could be counted",
+        [({"policy": policy}, int(backlog is not None)) for policy, backlog in backlogs.items()],
+    )
+    page.gauge(
+        "redrive_sweep_overdue_rows",
+        "Expired rows that are not under a legal hold",
+        [(labels, backlog.overdue) for labels, backlog in known],
+    )
+    page.gauge(
+        "redrive_sweep_last_complete_timestamp_seconds",
+        "When the policy's last complete sweep ended, or 0 if there is none",
+        [(labels, (backlog.completed_at or 0) / 1e6) for labels, backlog in known],
+    )
 
 
 def _counted(page: _Page, found: Gauges, totals: Iterable[Total]) -> None:

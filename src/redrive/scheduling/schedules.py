@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import islice
@@ -11,7 +11,7 @@ from typing import Final
 
 from redrive.domain.actor import Role, permit, permit_work
 from redrive.domain.delivery import Disposition
-from redrive.domain.handlers import SWEEPS
+from redrive.domain.handlers import SWEEP, SWEEPS
 from redrive.domain.identity import to_text
 from redrive.domain.schedule import (
     LONGEST_WAIT,
@@ -73,11 +73,15 @@ class ScheduleView(Record):
     paused_at: int | None
     paused_by: str | None
     paused_why: str | None
+    sweep_problem: str | None = None
+    """For a schedule of sweeps, the reason why its policy's latest sweep is incomplete."""
 
     def trouble(self, now: int) -> str | None:
         """Describe the schedule's problem at time ``now``, or return None if it is healthy or paused."""
         if self.paused_at is not None:
             return None
+        if self.sweep_problem is not None:
+            return self.sweep_problem
         if self.running:
             return "late: the previous run is unfinished" if self.next_at < now - LONGEST_WAIT else None
         if self.next_at < now - ON_TIME:
@@ -94,9 +98,12 @@ class Schedules:
     :class:`~redrive.errors.Forbidden` if the actor lacks permission.
     """
 
-    def __init__(self, ledger: Ledger, known: Mapping[str, Schedule]) -> None:
+    def __init__(
+        self, ledger: Ledger, known: Mapping[str, Schedule], sweep_problem: Callable[[str], str | None] | None = None
+    ) -> None:
         self._ledger = ledger
         self._known = known
+        self._sweep_problem = sweep_problem
 
     # Queries
 
@@ -110,7 +117,14 @@ class Schedules:
                 found.setdefault(one.name, _view(tx, _begun(one, now)))
             return [found[name] for name in sorted(found)]
 
-        return self._ledger.read_sync(query)
+        return [self._with_sweep(view) for view in self._ledger.read_sync(query)]
+
+    def _with_sweep(self, view: ScheduleView) -> ScheduleView:
+        """Add the outcome of the latest sweep. A scheduled run only starts a sweep, so its own success says little."""
+        rules = self._known.get(view.name)
+        if self._sweep_problem is None or rules is None or rules.handler != SWEEP:
+            return view
+        return replace(view, sweep_problem=self._sweep_problem(str(rules.payload.get("policy"))))
 
     def rules(self, name: str) -> Schedule | None:
         """Return this application's definition of the named schedule, or None if it has none."""

@@ -12,9 +12,10 @@ from redrive.api.errors import once
 from redrive.api.requests import says
 from redrive.api.responses import Listed
 from redrive.api.route import Row
-from redrive.api.routes.pagination import Limit, Paged, Reason, WhyNot, page_of
+from redrive.api.routes.pagination import Limit, Nothing, Paged, Reason, WhyNot, page_of
 from redrive.cleanup.check import Finding
 from redrive.cleanup.forecast import Forecast
+from redrive.cleanup.impact import Impact
 from redrive.cleanup.report import Proof, SweepView, TenantView
 from redrive.cleanup.sweeps import Due
 from redrive.domain.actor import Role
@@ -154,6 +155,31 @@ def preview_sweep(caller: Caller, given: SweepPlan) -> Listed[Due]:
     return Listed(found, found[-1].tenant if len(found) == given.limit else None)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PolicyAt:
+    """A cleanup policy, and the time from which ages are counted."""
+
+    policy: str
+    at: Annotated[datetime | None, says("Time from which ages are counted. Defaults to now.")] = None
+
+
+def measure_sweep(caller: Caller, given: PolicyAt) -> Impact:
+    """Return a sweep's cutoff, the count and share of rows in each affected table, and the open holds. Read-only."""
+    return caller.app.sweeps.impact(given.policy, given.at)
+
+
+@dataclass(frozen=True, slots=True)
+class PolicyNames:
+    """The names of the cleanup policies."""
+
+    names: tuple[str, ...]
+
+
+def list_sweep_policies(caller: Caller, given: Nothing) -> PolicyNames:
+    """List the names of the cleanup policies."""
+    return PolicyNames(tuple(caller.app.sweeps.policy_names()))
+
+
 @dataclass(frozen=True, slots=True)
 class OnePolicy:
     """A request that identifies a cleanup policy."""
@@ -232,6 +258,11 @@ class SweepDecision:
     reason: Reason
 
 
+def confirm_sweep(caller: Caller, given: SweepDecision) -> SweepView:
+    """Start a sweep that exceeds its policy's max_share. The confirmation is recorded in the audit log."""
+    return caller.app.sweeps.confirm(given.sweep, reason=given.reason, actor=caller.actor)
+
+
 def cancel_sweep(caller: Caller, given: SweepDecision) -> SweepView:
     """Cancel a sweep. It deletes no more rows after this request returns."""
     return caller.app.sweeps.cancel(given.sweep, reason=given.reason, actor=caller.actor)
@@ -261,11 +292,14 @@ ROUTES: Final = (
     Row("GET", "/sweeps", list_sweeps, Role.VIEWER),
     Row("POST", "/sweeps", run_sweep, Role.ADMIN),
     Row("GET", "/sweeps/preview", preview_sweep, Role.VIEWER),
+    Row("GET", "/sweeps/impact", measure_sweep, Role.VIEWER),
+    Row("GET", "/sweeps/policies", list_sweep_policies, Role.VIEWER),
     Row("GET", "/sweeps/forecast", forecast_sweep, Role.VIEWER),
     Row("GET", "/sweeps/findings", check_policies, Role.VIEWER),
     Row("GET", "/sweeps/{sweep}", show_sweep, Role.VIEWER),
     Row("GET", "/sweeps/{sweep}/tenants", list_sweep_tenants, Role.VIEWER),
     Row("GET", "/sweeps/{sweep}/proof", verify_sweep, Role.VIEWER),
+    Row("POST", "/sweeps/{sweep}/confirm", confirm_sweep, Role.ADMIN),
     Row("POST", "/sweeps/{sweep}/cancel", cancel_sweep, Role.OPERATOR),
     Row("POST", "/sweeps/{sweep}/resume", resume_sweep, Role.ADMIN),
 )

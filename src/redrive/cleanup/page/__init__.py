@@ -1,4 +1,4 @@
-"""A sweep's report as one HTML file that needs nothing else, in the style of the console."""
+"""A sweep's report as a self-contained HTML file, in the style of the console."""
 
 from __future__ import annotations
 
@@ -16,13 +16,14 @@ from redrive.domain.units import DAY
 from redrive.ledger.times import iso, span
 
 SHOWN: Final = 200
-"""Tenants on a page; JSON has them all."""
+"""The number of tenants on the page. JSON output includes all of them."""
 _COUNTS: Final = ("eligible", "deleted", "held", "narrowed", "failed", "remaining")
 _STATES: Final = {
     "dead": ("bad", "dead", "dead"),
     "running": ("run", "run", "running"),
     "waiting": ("off", "wait", "waiting"),
     "cancelled": ("off", "off", "cancelled"),
+    "blocked": ("bad", "wait", "incomplete: rows blocked"),
     "done": ("off", "ok", "complete"),
     "empty": ("off", "noop", "nothing to do"),
     "gone": ("off", "noop", "nothing to do: tenant gone"),
@@ -30,14 +31,13 @@ _STATES: Final = {
     "narrowed": ("off", "noop", "nothing to do: kept for longer now"),
     "disabled": ("off", "noop", "nothing to do: policy switched off"),
 }
-"""Class, sign and words of each state."""
+"""The CSS class, icon and label of each state."""
 _NOTE: Final = (
-    "Narrowed: the policy was changed since, and keeps them for longer. Failed: they remain, and nothing tries them "
-    "again by itself. Hold version: how often holds on the tenant's rows had been placed or changed, as its last batch "
-    "saw it."
+    "Narrowed: kept because the retention period was lengthened. Failed: not retried automatically. "
+    "Hold version: the number of changes to the tenant's holds, as seen by the last batch."
 )
 _OWN_NOTE: Final = "Held: their dead letters are open."
-_URGENT: Final = ("dead", "running", "waiting", "cancelled")
+_URGENT: Final = ("dead", "running", "waiting", "cancelled", "blocked")
 
 
 def report(
@@ -48,8 +48,7 @@ def report(
     environment: str,
     now: int,
 ) -> str:
-    """The page. ``now`` is the time that it is true of, in microseconds UTC; ``proof`` is None for the ledger's own
-    retention, which has no receipts."""
+    """Render the page as of ``now``, in microseconds UTC. ``proof`` is None for a ledger purge."""
     summed, total, off, dead = dict.fromkeys(_COUNTS, 0), 0, 0, list[TenantView]()
     first: list[tuple[int, int, int, TenantView]] = []
     for one in tenants:
@@ -88,12 +87,15 @@ def report(
 
 
 def _answer(view: SweepView, total: int, off: int, dead: list[TenantView]) -> tuple[str, str]:
-    """The sentence that the page opens with, and its sign. Of ``off`` tenants the policy was switched off midway."""
+    """Return the headline's icon and text. ``off`` counts the tenants skipped because the policy was disabled."""
     if dead:
         who = f"{dead[0].tenant} is" if len(dead) == 1 else f"{len(dead):,} are"
         return _sign("bad", "dead"), f"{total - len(dead):,} of {total:,} tenants are clean; {who} not"
     if view.cancelled_at is not None:
         return _sign("off", "off"), f"Cancelled by {view.cancelled_by}: {view.cancelled_why}"
+    if view.problem is not None and not off:
+        state = "Awaiting confirmation" if view.awaits_confirmation else "Incomplete"
+        return _sign("bad", "wait"), f"{state}: {view.problem}"
     if view.policy == OWN_RETENTION:
         return _sign("off", "ok"), "What was past its time is gone from the ledger"
     if view.ended_at is None:
@@ -110,13 +112,14 @@ def _lead(policy: RetentionPolicy, view: SweepView, held: int) -> str:
         stay = f" {view.held:,} stay: nobody has closed their dead letters." if view.held else ""
         gone = "1 delivery was" if view.deleted == 1 else f"{view.deleted:,} deliveries were"
         return f"{gone} deleted{took}.{stay}"
-    what = "emptied of what they told of people" if policy.anonymise else "deleted"
+    what = "deleted" if policy.deletes else "anonymised" if policy.anonymise else "soft-deleted"
+    age = "that had expired" if policy.expires or policy.periods else f"older than {_days(policy.keep_us)}"
     left = f" {held:,} are under a legal hold and were left." if held else ""
-    return f"{view.deleted:,} rows of {policy.table} older than {_days(policy.keep_us)} were {what}{took}.{left}"
+    return f"{view.deleted:,} rows of {policy.table} {age} were {what}{took}.{left}"
 
 
 def _next(dead: list[TenantView]) -> str:
-    """What somebody should do, if anything."""
+    """Render the steps to recover a dead-lettered partition, if there is one."""
     if not dead:
         return ""
     one = dead[0]
@@ -124,7 +127,7 @@ def _next(dead: list[TenantView]) -> str:
         f'      <div class="next stack">\n        <h2>Next step: {escape(one.tenant)}</h2>\n'
         f"        <p>{one.remaining:,} of its rows remain: {escape(one.problem or 'its attempts failed')}.</p>\n"
         f"        <ol><li>Look: <code>redrive delivery timeline {one.delivery}</code></li>\n"
-        "        <li>Put it right, and check: <code>redrive retention check</code></li>\n"
+        "        <li>Fix the cause, then check: <code>redrive retention check</code></li>\n"
         f"        <li>Try again: <code>redrive replay {one.delivery} --reason TEXT</code></li></ol>\n      </div>\n"
     )
 
@@ -140,8 +143,8 @@ def _facts(policy: RetentionPolicy, view: SweepView, proof: Proof | None) -> Ite
     yield (
         "Holds from",
         "nowhere: the policy has none"
-        if policy.holds is None
-        else f"{escape(policy.holds.table)}, read inside each batch",
+        if not policy.all_holds
+        else f"{escape(', '.join(map(str, policy.all_holds)))}, read inside each batch",
     )
     sign = _sign("ok", "yes") if not proof.problems else _sign("bad", "dead")
     whole = "chain whole" if not proof.problems else escape(proof.problems[0])

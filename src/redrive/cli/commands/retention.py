@@ -1,4 +1,4 @@
-"""``retention``: retention policies, and the databases that they are about."""
+"""``retention``: draft, check and install cleanup policies."""
 
 from __future__ import annotations
 
@@ -7,45 +7,76 @@ from typing import Annotated
 import typer
 
 from redrive.cli.command import command
-from redrive.cli.output import Cell, plural
+from redrive.cli.commands.sweep_output import print_impact
+from redrive.cli.output import plural
 from redrive.cli.session import Session
 
 group = typer.Typer(help="Retention policies of your own tables.", no_args_is_help=True)
 IN_THE_WAY = 5
+NO_POLICY = "there is no policy yet: draft one with redrive retention suggest TABLE"
+
+
+def suggest(
+    session: Session,
+    table: Annotated[str, typer.Argument(help="The table to clean up, optionally as SCHEMA.TABLE", metavar="TABLE")],
+    database: Annotated[
+        str | None,
+        typer.Option(
+            "--database", help="The table's database, as a URL or env:NAME (default: the ledger's)", metavar="URL"
+        ),
+    ] = None,
+) -> int | None:
+    """Read a table's schema and print a commented policy for redrive.toml. Changes nothing."""
+    text = session.app().sweeps.suggest(table, database=database)
+    if session.out.is_table:
+        session.out.raw(text.rstrip("\n"))
+    else:
+        session.out.document({"table": table, "toml": text})
+    return 0
 
 
 def check(
     session: Session,
     policy: Annotated[str | None, typer.Argument(help="Only this policy", metavar="POLICY")] = None,
+    no_counts: Annotated[
+        bool, typer.Option("--no-counts", help="Skip the row counts, which read whole tables")
+    ] = False,
 ) -> int | None:
-    """Look for what is in a policy's way: missing indexes, cascades, types, triggers. Changes nothing.
+    """Check indexes, types, triggers and privileges, and count expired and held rows. Changes nothing.
 
-    Exits with 5 if a sweep would not begin.
+    Exits with 5 if a policy has an error that prevents sweeps.
     """
-    found = session.app(handlers=True).sweeps.check(policy)
-    if not session.out.is_table:
-        session.out.records(one.as_dict() for one in found)
-    elif found:
-        rows: list[list[Cell]] = [
-            [one.policy, "stops it" if one.stops else "note", one.what, one.hint or ""] for one in found
-        ]
-        session.out.table(["POLICY", "", "WHAT", "HINT"], rows)
+    sweeps = session.app(handlers=True).sweeps
+    found = sweeps.check(policy)
+    failed = {one.policy for one in found if one.stops}
+    counted = () if no_counts else [policy] if policy else sweeps.policy_names()
+    impacts = (sweeps.impact(name) for name in counted if name not in failed)
+    if session.out.is_table:
+        for one in found:
+            session.out.line(f"{one.policy}: {'error' if one.stops else 'note'}: {one.what}")
+            if one.hint:
+                session.out.line(f"  {one.hint}")
+        if not found:
+            session.out.line("no problems found" if sweeps.policy_names() else NO_POLICY)
+        for impact in impacts:
+            print_impact(session.out, impact)
     else:
-        session.out.line("nothing is in the way")
-    return IN_THE_WAY if any(one.stops for one in found) else 0
+        session.out.records((one.as_dict() for one in found), {"impacts": [one.as_dict() for one in impacts]})
+    return IN_THE_WAY if failed else 0
 
 
 def install(session: Session) -> int | None:
-    """Put redrive's tables, and the triggers that guard holds, into the databases that are swept. Safe to repeat."""
+    """Create redrive's tables and hold triggers in the swept databases. Idempotent."""
     ready = session.app(handlers=True).sweeps.install()
     if not session.out.is_table:
         session.out.document({"policies": list(ready)})
     elif ready:
         session.out.line(f"installed for {plural(len(ready), 'policy')}: {', '.join(ready)}")
     else:
-        session.out.line("there is no policy yet: add a table [cleanup.NAME] to redrive.toml")
+        session.out.line(NO_POLICY)
     return 0
 
 
+command(group, "suggest")(suggest)
 command(group, "check")(check)
 command(group, "install")(install)

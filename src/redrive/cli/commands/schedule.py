@@ -15,7 +15,7 @@ from redrive.scheduling.schedules import OccurrenceView, Schedules, ScheduleView
 
 group = typer.Typer(help="Schedules: jobs that run at their times.", no_args_is_help=True)
 Name = Annotated[str, typer.Argument(help="The schedule", metavar="NAME")]
-Fail = Annotated[bool, typer.Option("--fail", help="Exit with 5 if one is late, or its last run is dead")]
+Fail = Annotated[bool, typer.Option("--fail", help="Exit with 5 if one is late, failed, or has an incomplete sweep")]
 Limit = Annotated[int, typer.Option("--limit", "-n", help="How many", min=1, max=1000, metavar="N")]
 
 
@@ -27,7 +27,7 @@ def _schedules(session: Session) -> Schedules:
 def list_(session: Session, fail: Fail = False) -> int | None:
     """List every schedule: when it is due next, and what became of its last run.
 
-    With --fail, for a script: it exits with 5 while one is late, or its last run is dead.
+    With --fail, for a script: it exits with 5 while one is late, failed, or has an incomplete sweep.
     """
     found = _schedules(session).list()
     now = session.now()

@@ -1,4 +1,4 @@
-"""``sweep``: clean up by retention policies, and see what became of it."""
+"""``sweep``: plan, run and inspect cleanup sweeps."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from redrive.cli.command import Reason, WhyNot, check_reason, command
+from redrive.cli.commands.sweep_output import print_impact
 from redrive.cli.output import Cell, plural, utc
 from redrive.cli.session import Session
 from redrive.cli.values import read_instant
@@ -26,9 +27,12 @@ group = typer.Typer(help="Sweeps: old rows of your tables, deleted by retention 
 Policy = Annotated[str, typer.Argument(help="The retention policy", metavar="POLICY")]
 Sweep = Annotated[str, typer.Argument(help="The sweep, as in notes:2026-08-21T02:00Z", metavar="SWEEP")]
 At = Annotated[str | None, typer.Option("--at", help="The time that ages are counted from (now)", metavar="TIME")]
+NoCounts = Annotated[bool, typer.Option("--no-counts", help="Skip the printed row counts; max_share still applies")]
 SHOWN = 20
-"""Tenants in the table of a plan; JSON has them all."""
+"""The number of tenants in a plan's table. JSON output includes all of them."""
 COUNTS = ("eligible", "deleted", "held", "narrowed", "failed", "remaining")
+UNCONFIRMED = 5
+"""The exit status if a sweep waits for confirmation."""
 
 
 def _sweeps(session: Session) -> Sweeps:
@@ -41,45 +45,62 @@ def plan(
     at: At = None,
     explain: Annotated[bool, typer.Option("--explain", help="Show how the database finds the rows instead")] = False,
 ) -> int | None:
-    """Count what a sweep would delete and what holds would keep, tenant by tenant. Deletes nothing."""
+    """Show the cutoff, the open holds, and the rows to delete per table and tenant. Deletes nothing."""
     moment = None if at is None else read_instant(at, "at")
     if explain:
         lines = _sweeps(session).explain(policy, moment)
         session.out.raw("\n".join(lines)) if session.out.is_table else session.out.document({"plan": list(lines)})
         return 0
-    found = _sweeps(session).plan(policy, moment)
+    impact, found = _sweeps(session).impact(policy, moment), _sweeps(session).plan(policy, moment)
     if not session.out.is_table:
-        session.out.records(one.as_dict() for one in found)
+        session.out.records((one.as_dict() for one in found), {"impact": impact.as_dict()})
         return 0
-    tenants, eligible, held = 0, 0, 0
+    print_impact(session.out, impact)
+    tenants, removable, held = 0, 0, 0
     largest: list[tuple[int, str, Due]] = []
     for one in found:
-        tenants, eligible, held = tenants + 1, eligible + one.eligible, held + one.held
+        tenants, removable, held = tenants + 1, removable + one.removable, held + one.held
         (heapq.heappush if len(largest) < SHOWN else heapq.heappushpop)(largest, (one.eligible, one.tenant, one))
     rows: list[list[Cell]] = [
-        [one.tenant, f"{one.eligible - one.held:,}", f"{one.held:,}"] for _, _, one in sorted(largest, reverse=True)
+        [one.tenant, f"{one.removable:,}", f"{one.held:,}", f"{one.blocked:,}"]
+        for _, _, one in sorted(largest, reverse=True)
     ]
     if rows:
-        session.out.table(["TENANT", "WOULD GO", "HELD"], rows, right=["WOULD GO", "HELD"])
+        head = ["TENANT", f"TO {impact.action.upper()}", "HELD", "BLOCKED"]
+        session.out.table(head, rows, right=head[1:])
     session.out.line(
-        f"{plural(eligible - held, 'row')} of {plural(tenants, 'tenant')} would go, {held:,} are held; "
-        "nothing was deleted"
+        f"a sweep would {impact.action} {plural(removable, 'row')} of {plural(tenants, 'tenant')} "
+        f"and keep {held:,} held; nothing was deleted"
     )
     return 0
 
 
-def run(session: Session, policy: Policy, at: At = None) -> int | None:
-    """Begin a sweep; workers do it. With --at it is safe to repeat: each time has one sweep."""
-    sweeps = _sweeps(session)
-    made = sweeps.run(policy, None if at is None else read_instant(at, "at"), actor=session.actor)
-    _told(session, made)
+def run(session: Session, policy: Policy, at: At = None, no_counts: NoCounts = False) -> int | None:
+    """Start a sweep, in which workers delete the expired rows. Idempotent for the same --at.
+
+    Exits with 5 if the sweep exceeds max_share and waits for confirmation.
+    """
+    sweeps, moment = _sweeps(session), None if at is None else read_instant(at, "at")
+    if session.out.is_table and not no_counts and not any(one.stops for one in sweeps.check(policy)):
+        print_impact(session.out, sweeps.impact(policy, moment))
+    made = sweeps.run(policy, moment, actor=session.actor)
+    _print_summary(session, made)
+    if made.awaits_confirmation:
+        return UNCONFIRMED
     if session.out.is_table and made.open:
         session.out.note(_words(sweeps.forecast(policy)))
     return 0
 
 
+def confirm(session: Session, sweep: Sweep, reason: Reason) -> int | None:
+    """Allow a sweep that exceeds max_share to delete its rows. Recorded in the audit log."""
+    check_reason(reason)
+    _print_summary(session, _sweeps(session).confirm(sweep, reason=reason, actor=session.actor))
+    return 0
+
+
 def forecast(session: Session, policy: Policy) -> int | None:
-    """Say how long a policy's next sweep will take, what bounds it, and whether its schedule leaves it the time."""
+    """Estimate the duration of a policy's next sweep, and whether it fits the schedule."""
     found = _sweeps(session).forecast(policy)
     if session.out.is_table:
         session.out.line(_words(found))
@@ -114,7 +135,7 @@ def list_(
 
 
 def show(session: Session, sweep: Sweep) -> int | None:
-    """Show one sweep: what was authorised, and how far it is."""
+    """Show a sweep's cutoff and progress."""
     view = _sweeps(session).show(sweep)
     if not session.out.is_table:
         session.out.document(view.as_dict())
@@ -132,6 +153,7 @@ def show(session: Session, sweep: Sweep) -> int | None:
         ("rows", f"{view.deleted:,} deleted, {left}"),
     ]
     session.out.facts(facts)
+    _print_problem(session, view)
     return 0
 
 
@@ -140,7 +162,7 @@ def report(
     sweep: Sweep,
     html: Annotated[Path | None, typer.Option("--html", help="Write it as a page", metavar="FILE")] = None,
 ) -> int | None:
-    """Show what a sweep did with each tenant's rows."""
+    """Show a sweep's results for each tenant."""
     sweeps = _sweeps(session)
     view, tenants = sweeps.show(sweep), sweeps.tenants(sweep)
     if html is not None:
@@ -176,14 +198,14 @@ def report(
         head = [*(name.upper() for name in COUNTS), "HOLD VERSION", "TOOK"]
         who = "ENDED AS" if view.policy == OWN_RETENTION else "TENANT"
         session.out.table([who, "STATE", *head, "PROBLEM"], rows, right=head)
-    _told(session, view)
+    _print_summary(session, view)
     took = "it is not done yet" if view.duration_us is None else f"it took {span(view.duration_us)}"
     session.out.line(f"policy version {view.policy_version}; {took}")
     return 0
 
 
 def verify(session: Session, sweep: Sweep) -> int | None:
-    """Recompute a sweep's chained receipts. The digest, kept elsewhere, shows that none was changed since."""
+    """Verify a sweep's chained receipts. Store the digest elsewhere to detect later changes."""
     proof = _sweeps(session).verify(sweep)
     if not session.out.is_table:
         session.out.document(proof.as_dict())
@@ -197,19 +219,20 @@ def verify(session: Session, sweep: Sweep) -> int | None:
 
 
 def cancel(session: Session, sweep: Sweep, reason: Reason) -> int | None:
-    """End a sweep where it is. Once this returns, it deletes nothing more."""
+    """Cancel a sweep. It deletes nothing after this command returns."""
     check_reason(reason)
-    _told(session, _sweeps(session).cancel(sweep, reason=reason, actor=session.actor))
+    _print_summary(session, _sweeps(session).cancel(sweep, reason=reason, actor=session.actor))
     return 0
 
 
 def resume(session: Session, sweep: Sweep, reason: WhyNot = None) -> int | None:
-    """Go on with a sweep that was cancelled, or that was interrupted while it was begun."""
-    _told(session, _sweeps(session).resume(sweep, reason=reason, actor=session.actor))
-    return 0
+    """Resume a sweep that was cancelled, or interrupted while starting."""
+    view = _sweeps(session).resume(sweep, reason=reason, actor=session.actor)
+    _print_summary(session, view)
+    return UNCONFIRMED if view.awaits_confirmation else 0
 
 
-def _told(session: Session, view: SweepView) -> None:
+def _print_summary(session: Session, view: SweepView) -> None:
     if not session.out.is_table:
         session.out.document(view.as_dict())
         return
@@ -217,18 +240,33 @@ def _told(session: Session, view: SweepView) -> None:
         f"{view.id}: {_state(view)}, {view.done:,} of {plural(view.partitions, 'partition')} done; "
         f"{plural(view.deleted, 'row')} from before {utc(view.cutoff_at)} deleted, {view.held:,} held"
     )
+    _print_problem(session, view)
+
+
+def _print_problem(session: Session, view: SweepView) -> None:
+    if view.problem is None or view.cancelled_at is not None:
+        return
+    session.out.line(view.problem)
+    if view.awaits_confirmation:
+        session.out.line(f"to proceed, run: redrive sweep confirm {view.id} --reason TEXT")
+    elif view.blocked:
+        session.out.line(f"to list the references, run: redrive retention check {view.policy}")
 
 
 def _state(view: SweepView) -> str:
     if view.cancelled_at is not None:
         return f"cancelled by {view.cancelled_by}"
+    if view.awaits_confirmation:
+        return "awaiting confirmation"
+    if view.problem is not None and not view.disabled:
+        return "incomplete"
     if view.ended_at is None:
         return "begun" if view.admitted_at is None else "open"
     return f"ended, switched off for {plural(view.disabled, 'partition')}" if view.disabled else "done"
 
 
 def _words(found: Forecast) -> str:
-    """A forecast for people."""
+    """Describe a forecast in one line."""
     if found.per_second is None or found.partitions is None:
         return f"how long a sweep of {found.policy} takes is not known before one has ended"
     if found.takes_us is None:
@@ -243,6 +281,7 @@ def _words(found: Forecast) -> str:
 
 command(group, "plan")(plan)
 command(group, "run", settings=("actor",))(run)
+command(group, "confirm", settings=("actor",))(confirm)
 command(group, "forecast")(forecast)
 command(group, "list")(list_)
 command(group, "show")(show)

@@ -56,6 +56,7 @@ _STATES: Final = {
     "waiting": Sign("wait", "", "waiting"),
     "cancelled": Sign("off", "off", "cancelled"),
     "disabled": Sign("off", "warn", "disabled"),
+    "blocked": Sign("warn", "warn", "incomplete: rows blocked"),
     "done": Sign("ok", "off", "complete"),
     "narrowed": Sign("noop", "off", "nothing to do: kept for longer"),
     "held": Sign("noop", "off", "nothing to do: held"),
@@ -74,6 +75,8 @@ class Line(NamedTuple):
     """The last of these due times whose run was complete."""
     missed: str | None
     """What becomes of due times that nobody was there for. None: another application says so."""
+    unfinished: Mapping[int, Sign]
+    """The state of each run whose sweep is not complete, by due time."""
 
 
 class Run(NamedTuple):
@@ -101,6 +104,10 @@ def stands(one: SweepView) -> Sign:
         return Sign("off", "warn", "cancelled")
     if one.ended_at is not None and one.disabled:
         return Sign("off", "warn", "switched off")
+    if one.awaits_confirmation:
+        return Sign("pause", "warn", "awaiting confirmation")
+    if one.problem is not None:
+        return Sign("warn", "warn", "incomplete")
     return Sign("ok", "off", "complete") if one.ended_at is not None else Sign("run", "run", "under way")
 
 
@@ -124,14 +131,14 @@ def listed(visit: Visit) -> Response:
     known = schedules.list()
     past = {one.name: schedules.history(one.name, limit=max(last, _RUNS)) for one in known}
     rules = {one.name: schedules.rules(one.name) for one in known}
-    lines = [_line(one, past[one.name], rules[one.name]) for one in known]
-    broken = {one.id: visit.app.sweeps.broken(one) for one in found}
+    lines = [_line(visit, one, past[one.name], rules[one.name]) for one in known]
+    broken = {one.id: visit.app.sweeps.broken(one) if one.problem else None for one in found}
     runs = _runs(past, found, broken, rules)
     return visit.page(
         "sweeps.html",
         "sweeps",
         "Sweeps",
-        headline=_headline(lines, next((run for run in runs if run.sign is SOME_DEAD), None)),
+        headline=_headline(lines, next((run for run in runs if run.sign is SOME_DEAD), None), found),
         lines=lines,
         runs=runs[:last],
         more=min(last * 4, _MOST) if len(runs) >= last < _MOST else None,
@@ -149,14 +156,27 @@ def _last(visit: Visit) -> int:
     return int(text)
 
 
-def _line(one: ScheduleView, past: Sequence[OccurrenceView], rules: Schedule | None) -> Line:
-    complete = next((run.due_at for run in past[:_RUNS] if run.disposition in ("delivered", "no_op")), None)
+def _unfinished(visit: Visit, rules: Schedule | None) -> dict[int, Sign]:
+    """Return the state of a schedule's recent sweeps that are not complete, by due time."""
+    if rules is None or rules.handler != SWEEP:
+        return {}
+    try:
+        found = visit.app.sweeps.latest(rules.payload.get("policy"), _LISTED)
+    except RedriveError:  # the page reports an unreachable database separately
+        return {}
+    return {one.due_at: stands(one) for one in found if not one.is_whole}
+
+
+def _line(visit: Visit, one: ScheduleView, past: Sequence[OccurrenceView], rules: Schedule | None) -> Line:
+    unfinished = _unfinished(visit, rules)
+    succeeded = (run.due_at for run in past[:_RUNS] if run.disposition in ("delivered", "no_op"))
+    complete = next((due_at for due_at in succeeded if due_at not in unfinished), None)
     missed = None
     if rules is not None:
         what = {CatchUp.LATEST: "the latest runs", CatchUp.ALL: "each runs", CatchUp.SKIP: "it is skipped"}
         missed = what[rules.catch_up]
         missed += "" if rules.catch_up is CatchUp.SKIP else f", up to {lasting(rules.window_us)} late"
-    return Line(one, past[:_RUNS][::-1], complete, missed)
+    return Line(one, past[:_RUNS][::-1], complete, missed, unfinished)
 
 
 def _runs(
@@ -167,7 +187,7 @@ def _runs(
 ) -> list[Run]:
     """Every due time and every sweep, the latest first; a due time that has begun a sweep is told as that one."""
     runs = [
-        Run(one.due_at, one.id, SOME_DEAD if broken[one.id] else stands(one), None, one, broken[one.id] or _off(one))
+        Run(one.due_at, one.id, SOME_DEAD if broken[one.id] else stands(one), None, one, _off(one) or one.problem)
         for one in found
     ]
     swept = {one.id for one in found}
@@ -191,12 +211,16 @@ def _runs(
     return sorted(runs, key=lambda run: (-run.at, run.name))
 
 
-def _headline(lines: Sequence[Line], broken: Run | None) -> Headline:
+def _headline(lines: Sequence[Line], broken: Run | None, sweeps: Sequence[SweepView]) -> Headline:
     dead = [one.schedule.name for one in lines if one.runs and sign(one.runs[-1]).tone == "bad"]
     idle = [one.schedule.name for one in lines if not one.schedule.live and one.schedule.paused_at is None]
     if broken is not None:
         lead = f"{sentence(broken.why or '')}. Nothing tries that again by itself."
         return Headline("dead", "bad", f"A part of {broken.name} is dead", lead)
+    for latest in {one.policy: one for one in reversed(sweeps)}.values():
+        if latest.problem is not None:
+            state = "awaits confirmation" if latest.awaits_confirmation else "is incomplete"
+            return Headline("warn", "warn", f"{latest.id} {state}", f"{sentence(latest.problem)}.")
     if not lines:
         return Headline(
             "todo", "", "Nothing runs at its times yet", "A schedule is a line of code, or a table in redrive.toml."
@@ -243,7 +267,15 @@ def show(visit: Visit) -> Response:
         gone=ended["gone"],
         took=took(view),
         states=_STATES,
+        admin=visit.may(Role.ADMIN),
     )
+
+
+def confirm(visit: Visit) -> Response:
+    """Start a sweep that exceeds ``max_share``."""
+    sweep = visit.request.path_params["id"]
+    visit.app.sweeps.confirm(sweep, reason=visit.form.get("reason", ""), actor=visit.actor)
+    return visit.go(f"/sweeps/{sweep}")
 
 
 def _worst(found: Iterable[TenantView], totals: dict[str, int], states: Counter[str]) -> list[TenantView]:
@@ -268,6 +300,10 @@ def _told(view: SweepView, broken: TenantView | None, now: int) -> Headline:
     if broken is not None:
         done = f"{view.done:,} of {plural(view.partitions, 'partition')} are done"
         return Headline("dead", "bad", f"{done}; {broken.tenant} stopped halfway", f"{rows}{held}.")
+    if view.awaits_confirmation:
+        return Headline("pause", "warn", "Awaiting confirmation", f"{sentence(view.problem or '')}.")
+    if view.problem is not None and not view.disabled:
+        return Headline("warn", "warn", f"Incomplete: {view.problem}", f"{rows}{held}.")
     if view.ended_at is None:
         title = f"{view.done:,} of {plural(view.partitions, 'partition')} are done"
         return Headline("run", "run", title, f"It began {ago(view.began_at, now)}. {rows}{held}.")

@@ -1,0 +1,58 @@
+"""Metrics of cleanup policies, collected so that a slow swept database cannot fail a scrape."""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from redrive.domain.metrics import SweepBacklog
+
+WAIT_S: Final = 3.0
+"""The longest that a scrape waits for new counts before it uses the previous ones."""
+CHEAP_S: Final = 1.0
+"""A count that takes less time than this is repeated on every scrape."""
+REUSE: Final = 50
+"""A slower count is reused for this multiple of its duration."""
+_log = logging.getLogger("redrive.cleanup")
+
+
+class Monitor:
+    """Calls ``count`` for each policy in a background thread, and remembers the results."""
+
+    def __init__(self, count: Callable[[str], SweepBacklog]) -> None:
+        self._count = count
+        self._results: dict[str, SweepBacklog] = {}
+        self._threads: dict[str, threading.Thread] = {}
+        self._fresh_until: dict[str, float] = {}
+
+    def read(self, policies: Iterable[str]) -> dict[str, SweepBacklog | None]:
+        """Return each policy's latest backlog, or None if the count failed or the first one is still running."""
+        names, deadline = sorted(policies), time.monotonic() + WAIT_S
+        started = [self._start(name) for name in names if self._is_due(name)]
+        for thread in started:
+            thread.join(max(0, deadline - time.monotonic()))
+        return {name: self._results.get(name) for name in names}
+
+    def _is_due(self, policy: str) -> bool:
+        running = policy in self._threads and self._threads[policy].is_alive()
+        return not running and time.monotonic() >= self._fresh_until.get(policy, 0)
+
+    def _start(self, policy: str) -> threading.Thread:
+        thread = threading.Thread(target=self._refresh, args=(policy,), name="redrive-sweep-metrics", daemon=True)
+        thread.start()
+        self._threads[policy] = thread
+        return thread
+
+    def _refresh(self, policy: str) -> None:
+        began = time.monotonic()
+        try:
+            self._results[policy] = self._count(policy)
+        except Exception as exc:  # the policy's divide function can raise anything
+            self._results.pop(policy, None)
+            _log.warning("cannot count the overdue rows of %s: %s", policy, exc)
+        else:
+            took = time.monotonic() - began
+            self._fresh_until[policy] = began + (REUSE * took if took > CHEAP_S else 0)

@@ -1,0 +1,80 @@
+"""The PostgreSQL privileges that a policy needs, and the GRANT statements for those that are missing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from sqlalchemy import Connection
+
+from redrive.cleanup.columns import split_name
+from redrive.cleanup.graph import Graph
+from redrive.cleanup.hold_check import Problem
+from redrive.cleanup.policy import Child, Holds, RetentionPolicy, as_tuple
+from redrive.cleanup.tables import HOLD_CHANGE, PARTITION, RECEIPT, SWEEP, statement
+
+
+class Need(NamedTuple):
+    """A privilege on a table. If ``columns`` is empty, a grant on any column is enough."""
+
+    table: str
+    privilege: str
+    purpose: str
+    columns: tuple[str, ...] = ()
+
+
+def missing(db: Connection, needs: Iterable[Need]) -> list[Problem]:
+    """Return one problem for each missing privilege, with its GRANT statement as the hint."""
+    if db.dialect.name != "postgresql":
+        return []
+    found: dict[str, Problem] = {}
+    for need in dict.fromkeys(needs):
+        schema, table = split_name(need.table)
+        parameters = {"schema": schema, "table": table, "privilege": need.privilege, "columns": list(need.columns)}
+        for privilege, role in db.execute(statement("missing_grants"), parameters):
+            what = f"role {role} needs {privilege} to {need.purpose}"
+            found.setdefault(privilege, (True, what, f"GRANT {privilege} TO {role}"))
+    return list(found.values())
+
+
+def to_resolve(owner: RetentionPolicy | Child) -> Iterator[Need]:
+    """Yield the privileges on the tables that a policy names, without which its graph may be impossible to build."""
+    yield Need(owner.table, "SELECT", "find expired rows")
+    for holds in owner.holds if isinstance(owner, Child) else owner.all_holds:
+        if isinstance(holds, Holds):
+            yield Need(holds.table, "SELECT", "read legal holds")
+    for child in owner.children:
+        yield from to_resolve(child)
+
+
+def to_count(graph: Graph) -> Iterator[Need]:
+    """Yield the privileges needed to count a policy's rows."""
+    policy = graph.policy
+    for node in graph.nodes:
+        columns = node.path[-1].columns if node.path else (*graph.key, policy.age)
+        yield Need(node.table, "SELECT", "find expired rows", columns)
+        yield from (Need(one.link.table, "SELECT", "find references", one.link.columns) for one in node.references)
+        for path in graph.tenant_paths(node):
+            yield from (Need(link.parent, "SELECT", "look up tenants", link.referred) for link in path.links)
+    if policy.tenants is not None:
+        yield Need(policy.tenants.table, "SELECT", "look up tenants", (policy.tenants.column,))
+    yield from (Need(guard.table, "SELECT", "find protected rows") for guard in graph.guards)
+
+
+def to_sweep(graph: Graph) -> Iterator[Need]:
+    """Yield the privileges needed to run a sweep. Those that a custom function needs are unknown."""
+    policy = graph.policy
+    yield from to_count(graph)
+    if not policy.deletes:
+        columns = (*dict(policy.anonymise), *as_tuple(policy.soft_delete))
+        yield Need(policy.table, "UPDATE", "change expired rows", columns)
+    elif policy.function is None:
+        yield Need(policy.table, "DELETE", "delete expired rows")
+    if policy.function is None:
+        yield from (Need(node.table, "DELETE", "delete child rows") for node in graph.deletion_order)
+    yield from (Need(table, "UPDATE", "lock rows") for table in graph.locked_tables())
+    for table in (SWEEP, PARTITION):
+        yield from (Need(table.name, privilege, "record progress") for privilege in ("SELECT", "INSERT", "UPDATE"))
+    yield from (Need(RECEIPT.name, privilege, "write and verify receipts") for privilege in ("SELECT", "INSERT"))
+    if graph.guards:
+        yield Need(HOLD_CHANGE.name, "SELECT", "read hold versions")

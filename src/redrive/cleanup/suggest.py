@@ -1,0 +1,237 @@
+"""Draft a commented policy from a live schema.
+
+Columns are recognised by type and name. Where a guess could be wrong, the draft chooses the option that deletes less.
+"""
+
+from __future__ import annotations
+
+import difflib
+import json
+import re
+import textwrap
+from collections.abc import Iterable, Iterator
+from typing import Any, Final
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.check import create_index, missing_indexes
+from redrive.cleanup.columns import NUMBERS, split_name, table_of
+from redrive.cleanup.options import build
+from redrive.cleanup.policy import UNITS, last_name
+from redrive.cleanup.references import Catalog
+from redrive.cleanup.schema import read_schema
+from redrive.domain.handlers import OWN_RETENTION
+from redrive.domain.units import DAY
+from redrive.errors import ConfigError, InvalidInput, NotFound
+
+# Patterns match names in snake case. Earlier patterns are preferred.
+_TENANT: Final = tuple(
+    rf"{word}(_?(id|uuid))?" for word in ("tenant", "org(ani[sz]ation)?", "workspace", "company", "account", "team")
+)
+_EXPIRY: Final = r"expir(e|es|y|ation)(_?(at|on|date|time))?|(valid|retain|keep)_until"
+_AGE: Final = (_EXPIRY, r"(date_)?(creat|insert).*", r"(?!.*(updat|modif|edit|delet|birth)).*", r".*")
+_TIME: Final = r"(.*_)?(at|on|date|time|timestamp|ts|unix|created|updated|expires)|(create|update|delete|expire)[ds]?at"
+_HOLD: Final = r"(.*_)?(legal|on)?(holds?|held|litigations?)(_.*)?"
+_RELEASED: Final = r"(is_)?(released|lifted)(_at|_on)?"
+_DEPTH: Final = 4
+"""The number of foreign keys that are followed to find a tenant or nested children."""
+_SAMPLE: Final = 1000
+
+
+def suggest(db: Connection, table: str, database: str | None = None) -> str:
+    """Return a policy for a table as TOML. ``database`` is the URL or ``env:NAME`` by which ``db`` was opened."""
+    schema, name = split_name(table)
+    tables = [f"{schema}.{one}" if schema else one for one in sa.inspect(db).get_table_names(schema)]
+    if table not in tables:
+        near = difflib.get_close_matches(table, tables, 1)
+        hint = f"did you mean {near[0]}?" if near else "use SCHEMA.TABLE, or --database if it is in another database"
+        raise NotFound(f"there is no table {table}", param="table", hint=hint)
+    draft = _Draft(Catalog(db), table, [one for one in tables if not last_name(one).startswith("redrive_")])
+    policy = re.sub(r"[^a-z0-9]+", "_", _snake(name)).strip("_")
+    return draft.write(f"{policy}_rows" if policy == OWN_RETENTION else policy or "rows", database)
+
+
+class _Draft:
+    def __init__(self, catalog: Catalog, table: str, tables: list[str]) -> None:
+        self._catalog = catalog
+        self._table = table
+        self._columns = catalog.columns(table)
+        self._key = next(iter(catalog.unique_keys(table)), ())
+        self._hold_tables = [one for one in tables if one != table and _named([split_name(one)[1]], _HOLD)]
+        self._options: dict[str, Any] = {}
+        self._lines: list[str] = []
+
+    def write(self, name: str, database: str | None) -> str:
+        self._comment("Review each option, add this policy to redrive.toml, and run:")
+        self._lines += [f"#   redrive retention install && redrive retention check {name}", f"[cleanup.{name}]"]
+        self._set("table", self._table)
+        if database is not None and re.search(r"://[^/]*:.*@|password=", database):
+            self._set("database", "env:DATABASE_URL", "Set this variable to the URL, which contains a password.")
+        elif database is not None:
+            self._set("database", database)
+        if self._key:
+            self._set("key", _one_or_list(self._key))
+        else:
+            self._comment("TODO: the table has no unique key. Add a unique index, and set key to its columns.")
+        self._tenant()
+        self._age()
+        self._holds()
+        self._set("max_share", "20%", "A sweep that would delete more of any table waits for confirmation.")
+        if children := list(self._children(self._table)):
+            self._comment("A row stays while one of these tables refers to it. Uncomment a line to delete those too.")
+            self._lines += ["children = [", *(f"  # {_toml(child)}," for child in children), "]"]
+        self._consequences(name)
+        return "\n".join([*self._lines, ""])
+
+    def _tenant(self) -> None:
+        """Choose the nearest tenant column. Nullable ones are skipped, because rows without a tenant never expire."""
+        paths: list[tuple[str, tuple[str, ...]]] = [(self._table, ())]
+        for table, via in paths:
+            required = self._catalog.required(table) | set(self._catalog.primary_key(table))
+            if found := _named(sorted(required), *_TENANT):
+                tenant = {"via": _one_or_list(via), "column": found[0]} if via else found[0]
+                self._set("tenant", tenant, f"Each tenant is swept and reported separately.{_others(found)}")
+                return
+            for key in self._catalog.of(table) if len(via) < _DEPTH else ():
+                if len(key.columns) == 1 and key.columns[0] in required and key.to not in dict(paths):
+                    paths.append((key.to, (*via, *key.columns)))
+        self._set("tenant", False, "No NOT NULL column looks like a tenant.")
+
+    def _age(self) -> None:
+        units = dict(self._time_columns())
+        found = _named([name for name in units if not _named([name], _HOLD)], *_AGE)
+        if not found:
+            self._comment('TODO: no time column was found. Set age and keep, and unit = "s" if the time is a number.')
+            return
+        if _named(found[:1], _EXPIRY):
+            self._set("expires", found[0], f"A row is deleted once this time has passed.{_others(found)}")
+        else:
+            self._set("age", found[0], f"The retention period starts at this time.{_others(found)}")
+            self._set("keep", "10y", 'Replace this with your retention period, such as "90d", "18mo" or "7y".')
+        if unit := units[found[0]]:
+            self._set("unit", unit, f"Inferred from the values of {found[0]}.")
+
+    def _time_columns(self) -> Iterator[tuple[str, str | None]]:
+        """Yield each column that stores a time, with its unit if it is numeric."""
+        postgres = self._catalog.is_postgres
+        for name, kind in self._columns.items():
+            typed = isinstance(kind, sa.DateTime | sa.Date)
+            if typed and postgres:
+                yield name, None
+            elif typed or (_named([name], _TIME) and (isinstance(kind, NUMBERS) or not postgres)):
+                column = table_of(self._table, {name: sa.types.NullType()}).c[name]
+                sample = sa.select(column).where(column.is_not(None)).limit(_SAMPLE).subquery()
+                value = self._catalog.db.scalar(sa.select(sa.func.max(sample.c[0])))
+                if isinstance(value, int | float):
+                    yield from ((name, unit) for unit, us in UNITS.items() if 1 < value * us / (365 * DAY) < 200)
+                elif not isinstance(kind, NUMBERS):
+                    yield name, None
+
+    def _holds(self) -> None:
+        sources: list[dict[str, Any]] = []
+        for name in _named(self._columns, _HOLD):
+            is_flag = isinstance(self._columns[name], (sa.Boolean, *NUMBERS)) and not _named([name], _TIME, ".*_id")
+            direct = is_flag or _named([name], ".*until")
+            sources.append({"column": name} if direct else {"where": f"{self._quote(name)} IS NOT NULL"})
+        tables = {table: self._hold_table(table) for table in self._hold_tables}
+        sources += filter(None, tables.values())
+        value = _one_or_list(sources) if sources else False
+        if unclear := [table for table, source in tables.items() if source is None]:
+            self._comment(f"TODO: check whether {', '.join(unclear)} can hold these rows, then complete this option.")
+            self._lines.append(f"# holds = {_toml(value)}")
+            self._options["holds"] = value
+        elif sources:
+            self._set("holds", value, "Recognised by name. Add any other source of legal holds.")
+        else:
+            self._set("holds", False, 'No legal holds were recognised. For a flag, use { column = "legal_hold" }.')
+
+    def _hold_table(self, table: str) -> dict[str, Any] | None:
+        """Describe a hold table, or return None if its link to the swept table is unclear."""
+        columns, source = self._catalog.columns(table), dict[str, Any](table=table)
+        keys = [key for key in self._catalog.to(self._table) if self._catalog.overlap(key.table, table)]
+        stem = re.escape(_snake(split_name(self._table)[1]).removesuffix("s"))
+        if len(keys) == 1:
+            source["object"] = _one_or_list(keys[0].columns)
+            if keys[0].referred != self._key:
+                source["names"] = _one_or_list(keys[0].referred)
+        elif not keys and (named := _named(columns, rf"{stem}s?(_?id)?")):
+            source["object"] = named[0]
+        else:
+            return None
+        tenant = self._options["tenant"]
+        if (column := tenant["column"] if isinstance(tenant, dict) else tenant) in columns:
+            source["tenant"] = column
+        if released := _named(columns, _RELEASED):
+            source["released"] = released[0]
+        elif active := _named(columns, "(is_)?active"):
+            source["active"] = active[0]
+        return source
+
+    def _children(self, *path: str) -> Iterator[dict[str, Any]]:
+        """Yield the ``children`` entries without which references would block the last table in the path."""
+        catalog, seen = self._catalog, set()
+        for key in catalog.to(path[-1]) if len(path) <= _DEPTH else ():
+            table = self._whole(key.table)
+            excluded = any(catalog.overlap(table, other) for other in (*path, *self._hold_tables))
+            if excluded or key.action.startswith("SET") or (table, key.columns) in seen:
+                continue
+            seen.add((table, key.columns))
+            nested = list(self._children(*path, table))
+            if nested or key.action != "CASCADE":
+                yield {"table": table, "column": _one_or_list(key.columns)} | ({"children": nested} if nested else {})
+
+    def _consequences(self, name: str) -> None:
+        """Resolve the draft as a sweep would, and list its cascades and missing indexes."""
+        db = self._catalog.db
+        try:
+            graph = read_schema(db, build(name, **self._options))
+        except (ConfigError, InvalidInput) as exc:
+            self._comment(f"TODO: this policy cannot run yet: {exc.message}" + (f" ({exc.hint})" if exc.hint else ""))
+            return
+        if cascades := dict.fromkeys(node.table for node in graph.nodes[1:]):
+            self._comment(f"ON DELETE CASCADE also deletes rows of: {', '.join(cascades)}.")
+        missing = missing_indexes(self._catalog, graph)
+        if indexes := dict.fromkeys(create_index(db, self._whole(table), columns) for table, columns, _ in missing):
+            self._comment("Create these indexes before the first sweep:")
+            self._lines += [f"#   {line}" for index in indexes for line in f"{index};".splitlines()]
+
+    def _whole(self, table: str) -> str:
+        """Return the table that a partition belongs to, or the table itself."""
+        return next(iter(self._catalog.partition_of(table)), table)
+
+    def _quote(self, name: str) -> str:
+        return self._catalog.db.dialect.identifier_preparer.quote(name)
+
+    def _set(self, option: str, value: object, comment: str = "") -> None:
+        self._options[option] = value
+        self._comment(comment)
+        self._lines.append(f"{option} = {_toml(value)}")
+
+    def _comment(self, text: str) -> None:
+        self._lines += [f"# {line}" for line in textwrap.wrap(text, 100)]
+
+
+def _named(names: Iterable[str], *patterns: str) -> list[str]:
+    """Return the names that match a pattern, in the order of the patterns."""
+    return list(dict.fromkeys(name for pattern in patterns for name in names if re.fullmatch(pattern, _snake(name))))
+
+
+def _snake(name: str) -> str:
+    return re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", name).lower()
+
+
+def _others(candidates: list[str]) -> str:
+    return f" Other candidates: {', '.join(candidates[1:])}." if candidates[1:] else ""
+
+
+def _one_or_list(values: Iterable[object]) -> object:
+    first, *rest = values
+    return [first, *rest] if rest else first
+
+
+def _toml(value: object) -> str:
+    """Format a value as inline TOML."""
+    if isinstance(value, dict):
+        return "{ " + ", ".join(f"{name} = {_toml(item)}" for name, item in value.items()) + " }"
+    return f"[{', '.join(map(_toml, value))}]" if isinstance(value, list) else json.dumps(value, ensure_ascii=False)
