@@ -1,4 +1,4 @@
-"""Every form of the console, posted by everybody there may be: each role, of all work, one tenant's or some events'."""
+"""Every console form, submitted by each role with each kind of access restriction."""
 
 from __future__ import annotations
 
@@ -41,17 +41,17 @@ FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/redrives/{id}/decide", {"decision": "reject"}, Role.OPERATOR),
     ("/sweeps/{id}/confirm", {}, Role.ADMIN),
 )
-"""Where each posts to, what is filled in, and the role that it takes."""
+"""Each form's path, field values and required role."""
 LIMITS: Final[Mapping[str, Mapping[str, list[str]]]] = {
     "acme": {"tenants": ["acme"]},
     "lease events": {"event_types": ["lease.**"]},
     "all": {},
 }
-"""Whose work somebody may touch."""
+"""Token restrictions by name."""
 
 
 class Office:
-    """A tenant's destination that answers on this machine, a dead delivery, and a plan for it."""
+    """A destination with a local receiver, a dead letter and a plan to replay it."""
 
     def __init__(self, here: Night, far: Receiver) -> None:
         self.here = here
@@ -63,13 +63,13 @@ class Office:
         self.ids = {"deliveries": delivery, "destinations": one, "redrives": plan.id, "pauses": "", "sweeps": "notes"}
 
     def post(self, person: TestClient, path: str, filled: Mapping[str, str]) -> int:
-        """The status that a form's answer has."""
+        """Submit a form and return the response status."""
         thing = path.split("/")[1]
         at = path.replace("{id:path}", self.ids[thing]).replace("{id}", self.ids[thing])
         return person.post(at, data={"reason": "x", **filled}, follow_redirects=False).status_code
 
     def stands(self) -> list[Any]:
-        """All that a form could change."""
+        """Return the contents of every table that a form can change."""
         tables = ("delivery_state", "dead_letter", "destination", "redrive", "pause")
         return [self.here.desk.ask(f"SELECT * FROM @{table}") for table in tables]
 
@@ -99,7 +99,7 @@ def test_every_form_takes_its_role_and_is_refused_to_others(office: Office, far:
                 refused |= whose == "lease events" and ACTIONS[path].act not in OF_EVENTS
                 refused |= whose == "acme" and path.endswith(
                     ("/secret", "/limits", "/pauses", "/confirm")
-                )  # what the server has, or shares
+                )  # resources shared by all tenants
                 status = office.post(person, path, filled)
                 if (status == 403) is not refused or status >= 500:
                     wrong.append(f"{path} {filled}, {role.label} of {whose}: {status}")
@@ -114,7 +114,7 @@ def test_no_form_touches_another_tenants_work(office: Office) -> None:
         stranger = office.here.browser(f"{role.label} of zoe", role, ["zoe"])
         for path, filled, _ in FORMS:
             status = office.post(stranger, path, filled)
-            # These are about all that is theirs: nothing.
+            # These bulk actions succeed, but match nothing for this tenant.
             own = {303} if path in ("/redrives/halt", "/deliveries/hold", "/deliveries/release") else set()
             assert status in ({403} if role is Role.VIEWER else {403, 404, 422} | own), (path, role)
     assert office.stands() == before

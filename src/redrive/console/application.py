@@ -1,4 +1,4 @@
-"""The console as an ASGI application: its addresses, who answers them, and what is said when something goes wrong."""
+"""The console's ASGI application: routing, sign-in and error handling."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ Page = Callable[[Visit], Response]
 
 
 class Action(NamedTuple):
-    """What a form does: the page that it stands on shows why it was not done; ``doing`` is what refusals name."""
+    """A form handler. ``page`` redisplays the form after an error, and ``doing`` names the action in messages."""
 
     act: Page
     page: Page
@@ -109,15 +109,18 @@ OF_EVENTS: Final[frozenset[Page]] = frozenset(
         *(redrive.resume, redrive.set_rate, redrive.end, redrives.halt_all, plan.making),
     }
 )
-"""What is open to who may see some event types only: all others are about everything that goes somewhere."""
+"""Views available to users restricted by event type. The other views aggregate all event types."""
 
 
 class Console:
-    """The operator console of an application, for a server of its own or mounted under any path of another.
+    """The operator console, an ASGI application that runs on its own or mounted at any path.
 
-    ``resolve_actor`` takes a request and says who asks, by what the application around it knows; without it people sign
-    in with a token of ``app.tokens``. ``origin``, as ``https://ops.example.com``, is needed only where a proxy changes
-    the Host header.
+    Args:
+        app: The application to operate.
+        resolve_actor: A function that returns the user for a request, using the host application's authentication. By
+            default, users sign in with a token from ``app.tokens``.
+        origin: The console's public origin, such as ``https://ops.example.com``. Required only if a proxy rewrites the
+            Host header.
     """
 
     def __init__(self, app: Redrive, *, resolve_actor: ResolveActor | None = None, origin: str | None = None) -> None:
@@ -182,9 +185,10 @@ class Console:
         return await run_in_threadpool(_answered, visit, page, action)
 
     async def _not_done(self, asked: Asked, action: Action, secret: str) -> Response:
-        """The answer to a form of somebody who is not signed in, mostly not any more: it says that nothing was done.
+        """Handle a form posted without a session, usually because the session expired.
 
-        What was filled in stays in that page, and nowhere else; its button signs in and does it.
+        The response says that the action was not performed and offers to sign in and resubmit. The input is kept only
+        in that page.
         """
         if secret:
             try:
@@ -205,7 +209,7 @@ class Console:
         kept = {"cache-control": f"public, max-age={_YEAR_S}, immutable"}
         return Response(found[1], media_type=found[0], headers=kept)
 
-    # --- coming in and going out ---------------------------------------------------------------------
+    # --- signing in and out --------------------------------------------------------------------------
 
     async def _ask_in(self, request: Request) -> Response:
         asked = Asked(self._app, request, {})
@@ -225,11 +229,12 @@ class Console:
         return response
 
     async def _follow_link(self, request: Request) -> Response:
-        """Sign in by a link, once. The answer is a page that leads on: after a redirect, a browser that came from
-        elsewhere would keep the new cookie to itself.
+        """Sign in with a one-time link.
+
+        Responds with a forwarding page, because browsers withhold a SameSite=Strict cookie after a cross-site redirect.
         """
         asked = Asked(self._app, request, {})
-        if request.method == "HEAD":  # somebody only looks whether there is a page: that uses no link up
+        if request.method == "HEAD":  # link checkers must not consume the link
             return Response()
         try:
             secret = await run_in_threadpool(self._access.sign_in, request, request.path_params["link"])
@@ -253,7 +258,7 @@ class Console:
         return response
 
     async def _theme(self, request: Request) -> Response:
-        """Light, dark, as the system has it, and again."""
+        """Cycle through the light, dark and system themes."""
         asked = Asked(self._app, request, {})
         try:
             await self._access.check_page(request, "change the theme")
@@ -268,12 +273,12 @@ class Console:
 
 
 def _stands(action: Action, request: Request) -> str:
-    """The page that a form stands on, as a path in the console."""
+    """Return the relative path of the page that contains the action's form."""
     return re.sub(r"{(\w+)[^}]*}", lambda name: str(request.path_params[name[1]]), _AT[action.page])
 
 
 def _answered(visit: Visit, page: Page, action: Action | None) -> Response:
-    """A page, or why there is none."""
+    """Authorize and run a view, converting exceptions to error pages."""
     try:
         try:
             if action is not None:
@@ -288,7 +293,7 @@ def _answered(visit: Visit, page: Page, action: Action | None) -> Response:
             entry = _put_on_record(visit, exc, action)
             if action is None or exc.param not in visit.form:
                 return _denied(visit, exc, action, entry)
-            visit.error = exc  # it is about what was filled in, which can be filled in otherwise
+            visit.error = exc  # the user can correct this field
             return action.page(visit)
         except (LedgerError, NotFound):
             raise
@@ -309,7 +314,7 @@ def _doing(action: Action | None) -> str:
 
 
 def _put_on_record(visit: Visit, exc: Forbidden, action: Action | None) -> int | None:
-    """The audit's entry of a refusal."""
+    """Record a permission denial in the audit log and return its entry number."""
     target = visit.request.path_params.get("id")
     return visit.refusals.tell(visit.actor, f"{_doing(action)} {target or ''}".strip()[:200], exc.message)
 

@@ -1,9 +1,9 @@
-"""The ledger's metrics in Prometheus' text format.
+"""The ledger's metrics in the Prometheus text format.
 
-One exporter reads gauges for the whole fleet. Counters are on the ledger, where workers add to them once a second, so
-that they outlive every process.
+One exporter covers all workers. Counters are stored in the ledger, where workers update them once a second, so they
+survive restarts.
 
-The format: https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-format
+Format: https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-format
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _ONE: Final[Labels] = {}
 
 
 def exposition(ledger: Ledger, backlogs: Callable[[], Mapping[str, SweepBacklog | None]] = dict) -> str:
-    """Every metric. Blocks for a few statements, whose number and size do not grow with the ledger."""
+    """Render all metrics. Blocks for a few ledger queries, whose cost does not grow with the ledger."""
     begun = time.perf_counter()
     found, totals = ledger.read_sync(lambda tx: (gauges.read(tx, ledger.estimate()), counters.totals(tx)))
     page = _Page()
@@ -44,7 +44,7 @@ def exposition(ledger: Ledger, backlogs: Callable[[], Mapping[str, SweepBacklog 
 
 
 class _Page:
-    """Metrics, written one after the other."""
+    """A builder for the Prometheus text format."""
 
     def __init__(self) -> None:
         self._lines: list[str] = []
@@ -61,7 +61,7 @@ class _Page:
     def histogram(
         self, name: str, about: str, bounds_s: Sequence[float], series: Iterable[tuple[Labels, Mapping[str, int]]]
     ) -> None:
-        """``series`` has the count of each bucket by itself, and under ``SUM`` the sum in microseconds."""
+        """Add a histogram. ``series`` has non-cumulative bucket counts, and the sum in microseconds at ``SUM``."""
         self._head(name, "histogram", about)
         for labels, counts in series:
             total = 0
@@ -216,7 +216,7 @@ def _whose(total: Total) -> dict[str, str]:
 
 
 def _series(totals: Iterable[Total]) -> list[tuple[Labels, Mapping[str, int]]]:
-    """The buckets of each handler and destination."""
+    """Group histogram buckets by handler, tenant and destination."""
     found: dict[tuple[str, ...], dict[str, int]] = {}
     for one in totals:
         found.setdefault(tuple(_whose(one).values()), {})[one.detail] = one.total

@@ -1,4 +1,4 @@
-"""Did what runs at its times run? Schedules with their last runs; and cleanup sweeps, tenant by tenant."""
+"""The sweep pages: schedules with their recent runs, and each cleanup sweep's results by tenant."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ _WHY: Final = {
     "paused": "the schedule was paused",
     "edited": "the schedule was changed before anything was decided of it",
 }
-"""Why a due time has no run."""
+"""Reasons that a scheduled time has no run."""
 SOME_DEAD: Final = Sign("dead", "bad", "some dead")
 _DID_NOT: Final = Sign("noop", "off", "did not run")
 _STATES: Final = {
@@ -67,20 +67,20 @@ _FIRST: Final = list(_STATES)
 
 
 class Line(NamedTuple):
-    """A schedule, with its last runs, the newest last."""
+    """A schedule and its recent runs, oldest first."""
 
     schedule: ScheduleView
     runs: Sequence[OccurrenceView]
     complete_at: int | None
-    """The last of these due times whose run was complete."""
+    """Scheduled time of the latest of these runs that completed."""
     missed: str | None
-    """What becomes of due times that nobody was there for. None: another application says so."""
+    """Description of the catch-up policy. None if another application defines the schedule."""
     unfinished: Mapping[int, Sign]
     """The state of each run whose sweep is not complete, by due time."""
 
 
 class Run(NamedTuple):
-    """A due time, or a sweep, and what became of it."""
+    """A scheduled run or a sweep, with its result."""
 
     at: int
     name: str
@@ -88,18 +88,18 @@ class Run(NamedTuple):
     delivery: str | None
     sweep: SweepView | None
     why: str | None
-    """Why it did not run, or was not completed."""
+    """Why the run was skipped or is incomplete."""
 
 
 def sign(one: OccurrenceView) -> Sign:
-    """What became of a due time, in a word."""
+    """Return a scheduled run's status badge."""
     if one.decision == "run":
         return _ENDED.get(one.disposition or "delivered", _ENDED["delivered"])
     return _DECIDED.get(one.decision, _DECIDED["edited"])
 
 
 def stands(one: SweepView) -> Sign:
-    """Where a sweep stands, in a word."""
+    """Return a sweep's status badge."""
     if one.cancelled_at is not None:
         return Sign("off", "warn", "cancelled")
     if one.ended_at is not None and one.disabled:
@@ -112,21 +112,21 @@ def stands(one: SweepView) -> Sign:
 
 
 def _off(one: SweepView) -> str | None:
-    """Why a sweep has ended and left rows."""
+    """Explain a sweep that left rows because its policy was disabled or changed."""
     if one.ended_at is None or not one.disabled:
         return None
     return f"its policy was switched off, or changed, before {plural(one.disabled, 'partition')}"
 
 
 def listed(visit: Visit) -> Response:
-    """Schedules, and sweeps."""
+    """List schedules, their runs and sweeps."""
     permit(visit.actor, Role.VIEWER, "look at schedules, which are everybody's", None)
     schedules, last = visit.app.schedules, _last(visit)
     found: Sequence[SweepView] = ()
     missing: RedriveError | None = None
     try:
         found = visit.app.sweeps.latest(limit=last)
-    except RedriveError as exc:  # the swept database is another one, and may not be there
+    except RedriveError as exc:  # the application database can be unavailable while the ledger is up
         missing = exc
     known = schedules.list()
     past = {one.name: schedules.history(one.name, limit=max(last, _RUNS)) for one in known}
@@ -149,7 +149,7 @@ def listed(visit: Visit) -> Response:
 
 
 def _last(visit: Visit) -> int:
-    """How many runs are listed."""
+    """Parse the ``last`` parameter: the number of runs to list."""
     text = visit.given("last") or str(_LISTED)
     if not text.isdecimal() or not 1 <= int(text[:9]) <= _MOST:
         raise InvalidInput(f"last is 1 to {_MOST}", param="last")
@@ -185,7 +185,7 @@ def _runs(
     broken: Mapping[str, str | None],
     rules: Mapping[str, Schedule | None],
 ) -> list[Run]:
-    """Every due time and every sweep, the latest first; a due time that has begun a sweep is told as that one."""
+    """Merge scheduled runs and sweeps, newest first. A run that started a sweep is listed as that sweep."""
     runs = [
         Run(one.due_at, one.id, SOME_DEAD if broken[one.id] else stands(one), None, one, _off(one) or one.problem)
         for one in found
@@ -238,12 +238,12 @@ def _headline(lines: Sequence[Line], broken: Run | None, sweeps: Sequence[SweepV
 
 
 def took(one: SweepView) -> str | None:
-    """How long a sweep took; None while it goes on."""
+    """Format a sweep's duration, or return None if it has not finished."""
     return None if one.ended_at is None else lasting(max(0, one.ended_at - one.began_at))
 
 
 def show(visit: Visit) -> Response:
-    """One sweep."""
+    """Render a sweep's page."""
     permit(visit.actor, Role.VIEWER, "look at sweeps, which are about everybody", None)
     sweeps = visit.app.sweeps
     view = sweeps.show(visit.request.path_params["id"])
@@ -279,7 +279,7 @@ def confirm(visit: Visit) -> Response:
 
 
 def _worst(found: Iterable[TenantView], totals: dict[str, int], states: Counter[str]) -> list[TenantView]:
-    """Those that need somebody first, then those with the most rows; what all of them add up to, and how they ended."""
+    """Return the tenants to display: problems first, then by row count. Add every tenant to the two tallies."""
 
     def counted() -> Iterable[TenantView]:
         for one in found:
