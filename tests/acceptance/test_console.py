@@ -396,7 +396,7 @@ def test_rejected_form_keeps_its_input_and_page(here: Night) -> None:
     assert 'value="a corrected table"' in page
     leads_on(page, f"/redrives/new?destination={identifier}&until=")
     (entry,) = here.app.audit.list(limit=1).items
-    assert entry.did == "was refused: plan a redrive"
+    assert entry.did == "was refused: plan a replay"
     assert "to portal is running" in words(press(ops, page, "Replay 3", rate="9"))
 
 
@@ -1184,7 +1184,7 @@ def test_sweeps_page_shows_the_result_of_each_run(tmp_path: Path, monkeypatch: p
         ops.post("/sign-in", data={"token": app.tokens.create("ada", Role.VIEWER)[0]})
         page = text(ops, "/sweeps")
         assert "No running worker has notes" in page
-        assert "the latest runs, up to 24 h late" in page
+        assert "run the latest, up to 24 h late" in page
         assert f"complete {SWEEP} 1 of 1 5 1" in page
         app.schedules.pause("notes", reason="moving")
         now[0] += 49 * HOUR
@@ -1198,7 +1198,7 @@ def test_sweeps_page_shows_the_result_of_each_run(tmp_path: Path, monkeypatch: p
         assert ops.get("/sweeps?last=x").status_code == 422
         page = text(ops, f"/sweeps/{SWEEP}")
         assert "Receipts 1, one for each batch" in page
-        assert "Done: 5 rows from before 2026-02-22 02:00 are gone" in page
+        assert "Done: 5 rows older than 2026-02-22 02:00 deleted" in page
         assert "acme complete 6 5 1" in page
         delivery = link(ops.get(f"/sweeps/{SWEEP}").text, "acme")
         assert "Delivered at" in text(ops, delivery), "a tenant leads to what cleaned it"
@@ -1212,9 +1212,9 @@ def test_failed_sweep_is_not_shown_as_running(tmp_path: Path) -> None:
         ops = TestClient(Console(app), headers=OWN)
         ops.post("/sign-in", data={"token": app.tokens.create("ada", Role.VIEWER)[0]})
         page, one = text(ops, "/sweeps"), text(ops, f"/sweeps/{SWEEP}")
-    assert f"A part of {SWEEP} is dead Northgate: has_lines" in page
-    assert f"some dead {SWEEP} 1 of 2 2 1" in page
-    assert "Held Narrowed Failed Remain Hold version Took northgate dead 3 · · · 3 3" in one
+    assert f"{SWEEP} partly failed Northgate: has_lines" in page
+    assert f"partly failed {SWEEP} 1 of 2 2 1" in page
+    assert "Held Narrowed Failed Remaining Hold version Duration northgate dead 3 · · · 3 3" in one
     assert re.search(r"kept for 180 d; version \w+", one)
 
 
@@ -1230,9 +1230,9 @@ def test_disabled_sweep_is_not_shown_as_complete(tmp_path: Path, monkeypatch: py
     with Redrive(shop.url, cleanup=tomllib.loads(POLICY)["cleanup"]) as app:
         ops = TestClient(Console(app), headers=OWN)
         ops.post("/sign-in", data={"token": app.tokens.create("ada", Role.VIEWER)[0]})
-        assert f"switched off {SWEEP} 1 of 1 · · " in text(ops, "/sweeps")
+        assert f"policy disabled {SWEEP} 1 of 1 · · " in text(ops, "/sweeps")
         page = text(ops, f"/sweeps/{SWEEP}")
-    assert "Not all was swept: its policy was switched off, or changed, before 1 partition" in page
+    assert "Incomplete: the policy was disabled or changed before 1 partition" in page
     assert "acme disabled 3 · · · · 3" in page
 
 

@@ -95,7 +95,7 @@ def test_form_can_be_resubmitted_after_the_session_expires(here: Night) -> None:
     action, filled = form(home, "Halt")
     late = ops.post(action, data=filled)
     assert late.status_code == 401
-    assert "not signed in Your request to halt a redrive was not carried out" in words(late.text)
+    assert "not signed in Your request to halt a replay was not carried out" in words(late.text)
     again, kept = form(late.text, "Sign in and submit")
     assert (again, kept) == (action, filled)
     wrong = ops.post(again, data=kept | {"token": "redrive_wrong"})
@@ -442,7 +442,7 @@ def test_host_application_can_authenticate_users(here: Night) -> None:
     before = entries(here)
     assert ops.get("/").status_code == 403
     (entry,) = here.app.audit.list(limit=1).items
-    assert (entry.entry.actor, entry.change) == ("nobody", "nobody is signed in")
+    assert (entry.entry.actor, entry.change) == ("nobody", "not signed in")
     assert ops.post(f"/destinations/{identifier}/pause", data={"reason": "x"}).status_code == 403
     assert entries(here) == before + 1, "once a minute: anybody can cause it"
     ops.headers["x-user"] = "ada"

@@ -192,7 +192,7 @@ def test_sweep_pages_are_accessible(chromium: Browser, tmp_path: Path) -> None:
             page.goto(f"{address}/sweeps")
             wrong = list(faults(page, "sweeps"))
             page.goto(f"{address}/sweeps/{SWEEP}")
-            assert "northgate stopped halfway" in page.inner_text("h1")
+            assert "northgate failed" in page.inner_text("h1")
             wrong += faults(page, "a sweep")
     assert wrong == [], "\n".join(wrong)
 

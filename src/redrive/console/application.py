@@ -76,7 +76,7 @@ PAGES: Final[Mapping[str, Page]] = {
 ACTIONS: Final[Mapping[str, Action]] = {
     "/deliveries/hold": Action(deliveries.hold, deliveries.search, "hold deliveries"),
     "/deliveries/release": Action(deliveries.release, deliveries.search, "release deliveries"),
-    "/deliveries/{id}/settle": Action(delivery.settle, delivery.show, "close a dead letter"),
+    "/deliveries/{id}/settle": Action(delivery.settle, delivery.show, "discard a dead letter"),
     "/deliveries/{id}/hold": Action(delivery.hold, delivery.show, "hold a delivery"),
     "/deliveries/{id}/release": Action(delivery.release, delivery.show, "release a delivery"),
     "/deliveries/{id}/cancel": Action(delivery.cancel, delivery.show, "cancel a delivery"),
@@ -88,14 +88,14 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/destinations/{id:path}/limits": Action(settings.limit, settings.show, "change the limits of a destination"),
     "/destinations/{id:path}/secret": Action(settings.rotate, settings.show, "rotate a secret"),
     "/pauses": Action(pauses.resume, pauses.listed, "end a pause"),
-    "/redrives": Action(plan.create, plan.new, "plan a redrive"),
-    "/redrives/halt": Action(redrives.halt_all, redrives.listed, "halt all redrives"),
-    "/redrives/{id}/decide": Action(redrive.decide, redrive.show, "approve or reject a redrive"),
-    "/redrives/{id}/start": Action(redrive.start, redrive.show, "release a redrive"),
-    "/redrives/{id}/halt": Action(redrive.halt, redrive.show, "halt a redrive"),
-    "/redrives/{id}/resume": Action(redrive.resume, redrive.show, "resume a redrive"),
-    "/redrives/{id}/rate": Action(redrive.set_rate, redrive.show, "change the rate of a redrive"),
-    "/redrives/{id}/end": Action(redrive.end, redrive.show, "end a redrive"),
+    "/redrives": Action(plan.create, plan.new, "plan a replay"),
+    "/redrives/halt": Action(redrives.halt_all, redrives.listed, "halt all replays"),
+    "/redrives/{id}/decide": Action(redrive.decide, redrive.show, "approve or reject a replay"),
+    "/redrives/{id}/start": Action(redrive.start, redrive.show, "start a replay"),
+    "/redrives/{id}/halt": Action(redrive.halt, redrive.show, "halt a replay"),
+    "/redrives/{id}/resume": Action(redrive.resume, redrive.show, "resume a replay"),
+    "/redrives/{id}/rate": Action(redrive.set_rate, redrive.show, "change the rate of a replay"),
+    "/redrives/{id}/end": Action(redrive.end, redrive.show, "end a replay"),
     "/sweeps/{id}/confirm": Action(sweeps.confirm, sweeps.show, "confirm a sweep"),
 }
 
@@ -160,15 +160,15 @@ class Console:
         return endpoint
 
     async def _answer(self, request: Request, page: Page, action: Action | None) -> Response:
-        doing = action.doing if action is not None else "look at a page"
+        doing = action.doing if action is not None else "view a page"
         asked = Asked(self._app, request, {}, None if action is None else _stands(action, request))
         try:
             if action is not None:
                 await self._access.check_page(request, doing)
             actor = await self._access.actor(request)
             if actor is None and self._access.guests:
-                await self._access.put_on_record(None, doing, "nobody is signed in")
-                raise Forbidden("nobody is signed in", hint="sign in first")
+                await self._access.put_on_record(None, doing, "not signed in")
+                raise Forbidden("you are not signed in", hint="sign in first")
             form = dict(await read_form(request)) if action is not None else {}
         except RedriveError as exc:
             return await run_in_threadpool(_refused, asked, exc)
@@ -287,7 +287,9 @@ def _answered(visit: Visit, page: Page, action: Action | None) -> Response:
                 if page is home.show:
                     return visit.go("/deliveries")
                 if page is not _missing:
-                    raise Forbidden(f"that is not about events alone, and you may see {', '.join(visit.event_types)}")
+                    raise Forbidden(
+                        f"this page covers all event types, but you can see only {', '.join(visit.event_types)}"
+                    )
             return page(visit)
         except Forbidden as exc:
             entry = _put_on_record(visit, exc, action)
@@ -310,7 +312,7 @@ def _answered(visit: Visit, page: Page, action: Action | None) -> Response:
 
 
 def _doing(action: Action | None) -> str:
-    return action.doing if action is not None else "look at that page"
+    return action.doing if action is not None else "view this page"
 
 
 def _put_on_record(visit: Visit, exc: Forbidden, action: Action | None) -> int | None:
@@ -323,7 +325,7 @@ def _denied(visit: Visit, exc: Forbidden, action: Action | None, entry: int | No
     response = visit.page(
         "denied.html",
         "",
-        "Not allowed",
+        "Permission denied",
         doing=_doing(action),
         why=exc,
         back=visit.came_from if action is None else visit.back(visit.here),
@@ -340,4 +342,4 @@ def _refused(asked: Asked, exc: RedriveError) -> Response:
 
 
 def _missing(visit: Visit) -> Response:
-    raise NotFound("there is no such page")
+    raise NotFound("page not found")

@@ -39,7 +39,7 @@ def exposition(ledger: Ledger, backlogs: Callable[[], Mapping[str, SweepBacklog 
     _releases(page, found)
     _counted(page, found, totals)
     _sweeps(page, backlogs())
-    page.gauge("redrive_scrape_duration_seconds", "How long this answer took", time.perf_counter() - begun)
+    page.gauge("redrive_scrape_duration_seconds", "Time taken to collect these metrics", time.perf_counter() - begun)
     return page.text()
 
 
@@ -87,38 +87,38 @@ class _Page:
 def _live(page: _Page, found: Gauges) -> None:
     due = found.due
     build = {"version": __version__, "environment": found.environment, "schema": str(found.schema_version)}
-    page.gauge("redrive_build_info", "The exporter's release, and the ledger's environment and schema", [(build, 1)])
+    page.gauge("redrive_build_info", "Exporter version, ledger environment and schema version", [(build, 1)])
     waiting = max(0, found.live - due.leased)
     dispositions = {"waiting": waiting, "leased": due.leased, "dead": found.dead_letters}
     page.gauge(
         "redrive_deliveries",
-        "Deliveries that wait, that are being attempted, and that are dead letters",
+        "Number of waiting, running (leased) and dead deliveries",
         [({"disposition": name}, count) for name, count in dispositions.items()],
     )
     reasons = {"due": due.due.count, "kept_back": due.kept_back.count, "held": found.held}
     page.gauge(
         "redrive_deliveries_waiting",
-        "Of those that wait: due, due behind a closed gate, or held; the others wait for their time",
+        "Waiting deliveries that are due, blocked (kept_back) or held; excludes those scheduled for later",
         [({"reason": name}, count) for name, count in reasons.items()],
     )
     oldest = (due.oldest_due_us or 0) / 1e6
-    page.gauge("redrive_oldest_due_age_seconds", "How long the oldest has been due that may start now", oldest)
+    page.gauge("redrive_oldest_due_age_seconds", "Wait time of the oldest due delivery that is not blocked", oldest)
     page.gauge(
         "redrive_oldest_dead_letter_age_seconds", "Age of the oldest open dead letter", found.oldest_dead_us / 1e6
     )
-    page.gauge("redrive_workers", "Workers that live", len(found.workers))
-    page.gauge("redrive_worker_slots", "Attempts that they can make at once", sum(found.workers))
+    page.gauge("redrive_workers", "Number of running workers", len(found.workers))
+    page.gauge("redrive_worker_slots", "Total concurrent attempts that running workers can make", sum(found.workers))
     page.gauge(
         "redrive_stuck_attempts",
         "Attempts whose handler is still running after its timeout",
         [({"handler": handler}, count) for handler, count in found.stuck_handlers],
     )
     if found.jain is not None:
-        about = "Jain's index of attempts by tenant and weight in the last minute or two: 1 is the same for all"
+        about = "Jain's fairness index of weighted attempts per tenant in the last 1 to 2 minutes; 1 is perfectly fair"
         page.gauge("redrive_tenant_fairness_jain", about, found.jain)
     page.gauge(
         "redrive_scheduler_last_tick_timestamp_seconds",
-        "Every due time of a schedule up to then is decided",
+        "Time up to which all schedules have been processed",
         found.scheduled_until / 1e6,
     )
 
@@ -131,7 +131,7 @@ def _stopped(page: _Page, found: Gauges) -> None:
     )
     page.gauge(
         "redrive_pauses",
-        "Pauses in force, by what they stand over",
+        "Active pauses by scope",
         [({"over": k}, n) for k, n in found.pauses.items()],
     )
 
@@ -150,10 +150,14 @@ def _releases(page: _Page, found: Gauges) -> None:
         )
         if release.state in states:
             states[release.state] += 1
-    page.gauge("redrive_releases", "Redrives on their way", [({"state": k}, n) for k, n in states.items()])
-    page.gauge("redrive_release_items", "Dead letters in them", [({"state": k}, n) for k, n in items.items()])
+    page.gauge(
+        "redrive_releases", "Running (releasing) and halted replays", [({"state": k}, n) for k, n in states.items()]
+    )
+    page.gauge(
+        "redrive_release_items", "Deliveries in active replays by state", [({"state": k}, n) for k, n in items.items()]
+    )
     rate = sum(release.per_second for release in found.releases if release.state is State.RELEASING)
-    page.gauge("redrive_release_rate_limit", "Deliveries a second that they may release", rate)
+    page.gauge("redrive_release_rate_limit", "Combined rate limit of running replays, in deliveries per second", rate)
 
 
 def _sweeps(page: _Page, backlogs: Mapping[str, SweepBacklog | None]) -> None:
@@ -181,12 +185,12 @@ def _counted(page: _Page, found: Gauges, totals: Iterable[Total]) -> None:
         counted.setdefault(total.counted, []).append(total)
     page.counter(
         "redrive_enqueue_decisions_total",
-        "What became of each delivery that was enqueued or published",
+        "Enqueued and published deliveries by admission decision",
         [({"decision": name}, count) for name, count in found.decisions.items()],
     )
     page.counter(
         "redrive_attempts_total",
-        "Attempts that ended, by outcome",
+        "Finished attempts by outcome",
         [
             ({**_whose(one), **dict(zip(("outcome", "category"), one.detail.split(), strict=True))}, one.total)
             for one in counted[Counted.ATTEMPTS]
@@ -194,18 +198,20 @@ def _counted(page: _Page, found: Gauges, totals: Iterable[Total]) -> None:
     )
     page.counter(
         "redrive_receiver_duplicates_total",
-        "Attempts whose receiver said that it had seen the delivery before",
+        "Attempts that the receiver reported as duplicates",
         [(_whose(one), one.total) for one in counted[Counted.RECEIVER_DUPLICATES]],
     )
-    page.counter("redrive_dead_letters_total", "Deliveries that died, whatever became of them since", found.deaths)
+    page.counter(
+        "redrive_dead_letters_total", "Dead letters created, including those since replayed or discarded", found.deaths
+    )
     expired = sum(one.total for one in counted[Counted.LEASES_EXPIRED])
     page.counter("redrive_leases_expired_total", "Attempts whose worker was lost", expired)
     page.histogram(
-        "redrive_attempt_duration_seconds", "How long attempts took", ATTEMPT_S, _series(counted[Counted.DURATION])
+        "redrive_attempt_duration_seconds", "Duration of attempts", ATTEMPT_S, _series(counted[Counted.DURATION])
     )
     page.histogram(
         "redrive_delivery_completion_seconds",
-        "From due, or redriven, to delivered",
+        "Time from when a delivery was due or replayed until it succeeded",
         COMPLETION_S,
         [({"handler": labels["handler"]}, counts) for labels, counts in _series(counted[Counted.COMPLETION])],
     )

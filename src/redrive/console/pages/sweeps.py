@@ -28,27 +28,27 @@ _ENDED: Final = {
     "no_op": Sign("noop", "off", "nothing to do"),
     "dead": Sign("dead", "bad", "dead"),
     "cancelled": Sign("off", "off", "cancelled"),
-    "waiting": Sign("wait", "", "waits"),
+    "waiting": Sign("wait", "", "waiting"),
     "leased": Sign("run", "run", "running"),
 }
 _DECIDED: Final = {
-    "requested": Sign("todo", "", "asked for"),
-    "superseded": Sign("off", "off", "superseded by the next"),
-    "outside_window": Sign("off", "off", "missed for too long"),
-    "overlap_skipped": Sign("noop", "off", "skipped: the one before still ran"),
+    "requested": Sign("todo", "", "requested"),
+    "superseded": Sign("off", "off", "superseded by a later run"),
+    "outside_window": Sign("off", "off", "missed the catch-up window"),
+    "overlap_skipped": Sign("noop", "off", "skipped: previous run still active"),
     "paused": Sign("pause", "warn", "paused"),
-    "edited": Sign("off", "off", "its times were changed"),
+    "edited": Sign("off", "off", "skipped: schedule changed"),
 }
 _WHY: Final = {
-    "requested": "a worker starts it soon",
-    "superseded": "a later one that was due by then ran instead",
-    "outside_window": "it was found too late to be caught up",
-    "overlap_skipped": "the run before had not ended",
+    "requested": "waiting for a worker to start it",
+    "superseded": "a later run replaced it",
+    "outside_window": "it was older than the catch-up window",
+    "overlap_skipped": "the previous run had not finished",
     "paused": "the schedule was paused",
-    "edited": "the schedule was changed before anything was decided of it",
+    "edited": "the schedule was changed before this run started",
 }
 """Reasons that a scheduled time has no run."""
-SOME_DEAD: Final = Sign("dead", "bad", "some dead")
+SOME_DEAD: Final = Sign("dead", "bad", "partly failed")
 _DID_NOT: Final = Sign("noop", "off", "did not run")
 _STATES: Final = {
     "dead": Sign("dead", "bad", "dead"),
@@ -58,10 +58,10 @@ _STATES: Final = {
     "disabled": Sign("off", "warn", "disabled"),
     "blocked": Sign("warn", "warn", "incomplete: rows blocked"),
     "done": Sign("ok", "off", "complete"),
-    "narrowed": Sign("noop", "off", "nothing to do: kept for longer"),
-    "held": Sign("noop", "off", "nothing to do: held"),
+    "narrowed": Sign("noop", "off", "nothing to do: retention extended"),
+    "held": Sign("noop", "off", "nothing to do: legal hold"),
     "empty": Sign("noop", "off", "nothing to do"),
-    "gone": Sign("noop", "off", "nothing to do: tenant gone"),
+    "gone": Sign("noop", "off", "nothing to do: tenant removed"),
 }
 _FIRST: Final = list(_STATES)
 
@@ -103,24 +103,24 @@ def stands(one: SweepView) -> Sign:
     if one.cancelled_at is not None:
         return Sign("off", "warn", "cancelled")
     if one.ended_at is not None and one.disabled:
-        return Sign("off", "warn", "switched off")
+        return Sign("off", "warn", "policy disabled")
     if one.awaits_confirmation:
         return Sign("pause", "warn", "awaiting confirmation")
     if one.problem is not None:
         return Sign("warn", "warn", "incomplete")
-    return Sign("ok", "off", "complete") if one.ended_at is not None else Sign("run", "run", "under way")
+    return Sign("ok", "off", "complete") if one.ended_at is not None else Sign("run", "run", "running")
 
 
 def _off(one: SweepView) -> str | None:
     """Explain a sweep that left rows because its policy was disabled or changed."""
     if one.ended_at is None or not one.disabled:
         return None
-    return f"its policy was switched off, or changed, before {plural(one.disabled, 'partition')}"
+    return f"the policy was disabled or changed before {plural(one.disabled, 'partition')} finished"
 
 
 def listed(visit: Visit) -> Response:
     """List schedules, their runs and sweeps."""
-    permit(visit.actor, Role.VIEWER, "look at schedules, which are everybody's", None)
+    permit(visit.actor, Role.VIEWER, "view schedules", None)
     schedules, last = visit.app.schedules, _last(visit)
     found: Sequence[SweepView] = ()
     missing: RedriveError | None = None
@@ -152,7 +152,7 @@ def _last(visit: Visit) -> int:
     """Parse the ``last`` parameter: the number of runs to list."""
     text = visit.given("last") or str(_LISTED)
     if not text.isdecimal() or not 1 <= int(text[:9]) <= _MOST:
-        raise InvalidInput(f"last is 1 to {_MOST}", param="last")
+        raise InvalidInput(f"last must be a whole number from 1 to {_MOST}", param="last")
     return int(text)
 
 
@@ -173,7 +173,7 @@ def _line(visit: Visit, one: ScheduleView, past: Sequence[OccurrenceView], rules
     complete = next((due_at for due_at in succeeded if due_at not in unfinished), None)
     missed = None
     if rules is not None:
-        what = {CatchUp.LATEST: "the latest runs", CatchUp.ALL: "each runs", CatchUp.SKIP: "it is skipped"}
+        what = {CatchUp.LATEST: "run the latest", CatchUp.ALL: "run all", CatchUp.SKIP: "skip"}
         missed = what[rules.catch_up]
         missed += "" if rules.catch_up is CatchUp.SKIP else f", up to {lasting(rules.window_us)} late"
     return Line(one, past[:_RUNS][::-1], complete, missed, unfinished)
@@ -215,25 +215,28 @@ def _headline(lines: Sequence[Line], broken: Run | None, sweeps: Sequence[SweepV
     dead = [one.schedule.name for one in lines if one.runs and sign(one.runs[-1]).tone == "bad"]
     idle = [one.schedule.name for one in lines if not one.schedule.live and one.schedule.paused_at is None]
     if broken is not None:
-        lead = f"{sentence(broken.why or '')}. Nothing tries that again by itself."
-        return Headline("dead", "bad", f"A part of {broken.name} is dead", lead)
+        lead = f"{sentence(broken.why or '')}. The failed partition will not be retried automatically."
+        return Headline("dead", "bad", f"Sweep {broken.name} partly failed", lead)
     for latest in {one.policy: one for one in reversed(sweeps)}.values():
         if latest.problem is not None:
             state = "awaits confirmation" if latest.awaits_confirmation else "is incomplete"
             return Headline("warn", "warn", f"{latest.id} {state}", f"{sentence(latest.problem)}.")
     if not lines:
-        return Headline(
-            "todo", "", "Nothing runs at its times yet", "A schedule is a line of code, or a table in redrive.toml."
-        )
+        return Headline("todo", "", "No schedules yet", "Define a schedule in code or in redrive.toml.")
     if dead:
-        title = f"{'The last run' if len(dead) == 1 else 'Each last run'} of {', '.join(dead[:3])} is dead"
-        return Headline("dead", "bad", title, "Nothing runs it again by itself before its next time.")
+        title = f"The last run of {', '.join(dead[:3])} failed"
+        return Headline(
+            "dead", "bad", title, "Failed runs are dead letters and are not retried. The next run starts as scheduled."
+        )
     if idle:
         return Headline(
-            "warn", "warn", f"No running worker has {', '.join(idle[:3])}", "Nothing runs it until one does."
+            "warn",
+            "warn",
+            f"No running worker has {', '.join(idle[:3])}",
+            "A schedule runs only while a worker that defines it is running.",
         )
     return Headline(
-        "ok", "off", f"Yes: {plural(len(lines), 'schedule')} ran as decided", "Press a run to see its delivery."
+        "ok", "off", f"{plural(len(lines), 'schedule')}, no problems found", "Select a run to view its delivery."
     )
 
 
@@ -244,7 +247,7 @@ def took(one: SweepView) -> str | None:
 
 def show(visit: Visit) -> Response:
     """Render a sweep's page."""
-    permit(visit.actor, Role.VIEWER, "look at sweeps, which are about everybody", None)
+    permit(visit.actor, Role.VIEWER, "view sweeps", None)
     sweeps = visit.app.sweeps
     view = sweeps.show(visit.request.path_params["id"])
     rule = sweeps.policy(view.policy)
@@ -260,7 +263,7 @@ def show(visit: Visit) -> Response:
         view=view,
         rule=rule,
         receipts=sweeps.receipts(view.id),
-        headline=_told(view, broken, visit.now),
+        headline=_told(view, broken, visit.now, deletes=rule.deletes),
         tenants=tenants,
         totals=totals,
         broken=broken,
@@ -291,22 +294,24 @@ def _worst(found: Iterable[TenantView], totals: dict[str, int], states: Counter[
     return heapq.nsmallest(_TENANTS, counted(), key=lambda one: (_FIRST.index(one.state), -one.eligible, one.tenant))
 
 
-def _told(view: SweepView, broken: TenantView | None, now: int) -> Headline:
-    rows = f"{view.deleted:,} rows from before {clock(view.cutoff_at, now)} are gone"
-    held = f", {view.held:,} {'is held and was' if view.held == 1 else 'are held and were'} left" if view.held else ""
+def _told(view: SweepView, broken: TenantView | None, now: int, *, deletes: bool) -> Headline:
+    rows = (
+        f"{plural(view.deleted, 'row')} older than {clock(view.cutoff_at, now)} {'deleted' if deletes else 'updated'}"
+    )
+    held = f", {plural(view.held, 'row')} kept under legal hold" if view.held else ""
     if view.cancelled_at is not None:
         title = f"Cancelled by {view.cancelled_by} at {clock(view.cancelled_at, now)}"
         return Headline("off", "warn", title, f"{view.cancelled_why}. {rows}{held}.")
     if broken is not None:
-        done = f"{view.done:,} of {plural(view.partitions, 'partition')} are done"
-        return Headline("dead", "bad", f"{done}; {broken.tenant} stopped halfway", f"{rows}{held}.")
+        done = f"{view.done:,} of {plural(view.partitions, 'partition')} done"
+        return Headline("dead", "bad", f"{done}; {broken.tenant} failed", f"{rows}{held}.")
     if view.awaits_confirmation:
         return Headline("pause", "warn", "Awaiting confirmation", f"{sentence(view.problem or '')}.")
     if view.problem is not None and not view.disabled:
         return Headline("warn", "warn", f"Incomplete: {view.problem}", f"{rows}{held}.")
     if view.ended_at is None:
-        title = f"{view.done:,} of {plural(view.partitions, 'partition')} are done"
-        return Headline("run", "run", title, f"It began {ago(view.began_at, now)}. {rows}{held}.")
+        title = f"{view.done:,} of {plural(view.partitions, 'partition')} done"
+        return Headline("run", "run", title, f"Started {ago(view.began_at, now)}. {rows}{held}.")
     if (off := _off(view)) is not None:
-        return Headline("off", "warn", f"Not all was swept: {off}", f"{rows}{held}.")
-    return Headline("ok", "off", f"Done: {rows}", f"It took {took(view)}{held}.")
+        return Headline("off", "warn", f"Incomplete: {off}", f"{rows}{held}.")
+    return Headline("ok", "off", f"Done: {rows}", f"Finished in {took(view)}{held}.")
