@@ -130,15 +130,15 @@ class Console:
         self._late = Late()
         routes = [
             Route("/static/{name}", self._asset),
-            Route("/sign-in", self._ask_in, methods=["GET"]),
+            Route("/sign-in", self._sign_in_page, methods=["GET"]),
             Route("/sign-in", self._sign_in, methods=["POST"]),
             Route("/sign-in/{link}", self._follow_link, methods=["GET"]),
             Route("/sign-out", self._sign_out, methods=["POST"]),
             Route("/theme", self._theme, methods=["POST"]),
             Route("/metrics", Scraping(app, self._access, self._refusals).answer, methods=["GET"]),
-            *(Route(path, self._shown(page), methods=["GET"]) for path, page in PAGES.items()),
-            *(Route(path, self._done(action), methods=["POST"]) for path, action in ACTIONS.items()),
-            Route("/{path:path}", self._shown(_missing), methods=["GET", "POST", "PUT", "PATCH", "DELETE"]),
+            *(Route(path, self._page_endpoint(page), methods=["GET"]) for path, page in PAGES.items()),
+            *(Route(path, self._action_endpoint(action), methods=["POST"]) for path, action in ACTIONS.items()),
+            Route("/{path:path}", self._page_endpoint(_missing), methods=["GET", "POST", "PUT", "PATCH", "DELETE"]),
         ]
         self._router = Router(routes, redirect_slashes=False)
 
@@ -147,13 +147,13 @@ class Console:
 
     # --- pages ---------------------------------------------------------------------------------------
 
-    def _shown(self, page: Page) -> Callable[[Request], Awaitable[Response]]:
+    def _page_endpoint(self, page: Page) -> Callable[[Request], Awaitable[Response]]:
         async def endpoint(request: Request) -> Response:
             return await self._answer(request, page, None)
 
         return endpoint
 
-    def _done(self, action: Action) -> Callable[[Request], Awaitable[Response]]:
+    def _action_endpoint(self, action: Action) -> Callable[[Request], Awaitable[Response]]:
         async def endpoint(request: Request) -> Response:
             return await self._answer(request, action.act, action)
 
@@ -161,7 +161,7 @@ class Console:
 
     async def _answer(self, request: Request, page: Page, action: Action | None) -> Response:
         doing = action.doing if action is not None else "view a page"
-        asked = Asked(self._app, request, {}, None if action is None else _stands(action, request))
+        asked = Asked(self._app, request, {}, None if action is None else _form_page(action, request))
         try:
             if action is not None:
                 await self._access.check_page(request, doing)
@@ -176,15 +176,15 @@ class Console:
         if actor is not None:
             return await self._visited(asked, actor, page, action)
         if action is not None:
-            return await self._not_done(asked, action, secret.strip())
+            return await self._offer_resubmit(asked, action, secret.strip())
         return RedirectResponse(asked.href("/sign-in", next=asked.here if asked.here != "/" else None), 303)
 
     async def _visited(self, asked: Asked, actor: Actor, page: Page, action: Action | None) -> Response:
         access = self._access
         visit = Visit(asked, actor, self._refusals, self._late, guest=access.guests, origin=access.origin)
-        return await run_in_threadpool(_answered, visit, page, action)
+        return await run_in_threadpool(_run_view, visit, page, action)
 
-    async def _not_done(self, asked: Asked, action: Action, secret: str) -> Response:
+    async def _offer_resubmit(self, asked: Asked, action: Action, secret: str) -> Response:
         """Handle a form posted without a session, usually because the session expired.
 
         The response says that the action was not performed and offers to sign in and resubmit. The input is kept only
@@ -211,7 +211,7 @@ class Console:
 
     # --- signing in and out --------------------------------------------------------------------------
 
-    async def _ask_in(self, request: Request) -> Response:
+    async def _sign_in_page(self, request: Request) -> Response:
         asked = Asked(self._app, request, {})
         return await run_in_threadpool(asked.render, "sign-in.html", next=asked.given("next"))
 
@@ -272,12 +272,12 @@ class Console:
         return response
 
 
-def _stands(action: Action, request: Request) -> str:
+def _form_page(action: Action, request: Request) -> str:
     """Return the relative path of the page that contains the action's form."""
     return re.sub(r"{(\w+)[^}]*}", lambda name: str(request.path_params[name[1]]), _AT[action.page])
 
 
-def _answered(visit: Visit, page: Page, action: Action | None) -> Response:
+def _run_view(visit: Visit, page: Page, action: Action | None) -> Response:
     """Authorize and run a view, converting exceptions to error pages."""
     try:
         try:
@@ -292,7 +292,7 @@ def _answered(visit: Visit, page: Page, action: Action | None) -> Response:
                     )
             return page(visit)
         except Forbidden as exc:
-            entry = _put_on_record(visit, exc, action)
+            entry = _audit_denial(visit, exc, action)
             if action is None or exc.param not in visit.form:
                 return _denied(visit, exc, action, entry)
             visit.error = exc  # the user can correct this field
@@ -315,7 +315,7 @@ def _doing(action: Action | None) -> str:
     return action.doing if action is not None else "view this page"
 
 
-def _put_on_record(visit: Visit, exc: Forbidden, action: Action | None) -> int | None:
+def _audit_denial(visit: Visit, exc: Forbidden, action: Action | None) -> int | None:
     """Record a permission denial in the audit log and return its entry number."""
     target = visit.request.path_params.get("id")
     return visit.refusals.tell(visit.actor, f"{_doing(action)} {target or ''}".strip()[:200], exc.message)

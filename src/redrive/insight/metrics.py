@@ -26,7 +26,7 @@ CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 Labels = Mapping[str, str]
 Samples = Iterable[tuple[Labels, float]]
 _ESCAPES: Final = str.maketrans({"\\": r"\\", "\n": r"\n", '"': r"\""})
-_ONE: Final[Labels] = {}
+_NO_LABELS: Final[Labels] = {}
 
 
 def exposition(ledger: Ledger, backlogs: Callable[[], Mapping[str, SweepBacklog | None]] = dict) -> str:
@@ -73,7 +73,7 @@ class _Page:
 
     def _family(self, name: str, kind: str, about: str, value: float | Samples) -> None:
         self._head(name, kind, about)
-        for labels, sample in [(_ONE, value)] if isinstance(value, int | float) else value:
+        for labels, sample in [(_NO_LABELS, value)] if isinstance(value, int | float) else value:
             self._sample(name, labels, sample)
 
     def _head(self, name: str, kind: str, about: str) -> None:
@@ -192,14 +192,14 @@ def _counted(page: _Page, found: Gauges, totals: Iterable[Total]) -> None:
         "redrive_attempts_total",
         "Finished attempts by outcome",
         [
-            ({**_whose(one), **dict(zip(("outcome", "category"), one.detail.split(), strict=True))}, one.total)
+            ({**_labels(one), **dict(zip(("outcome", "category"), one.detail.split(), strict=True))}, one.total)
             for one in counted[Counted.ATTEMPTS]
         ],
     )
     page.counter(
         "redrive_receiver_duplicates_total",
         "Attempts that the receiver reported as duplicates",
-        [(_whose(one), one.total) for one in counted[Counted.RECEIVER_DUPLICATES]],
+        [(_labels(one), one.total) for one in counted[Counted.RECEIVER_DUPLICATES]],
     )
     page.counter(
         "redrive_dead_letters_total", "Dead letters created, including those since replayed or discarded", found.deaths
@@ -217,7 +217,7 @@ def _counted(page: _Page, found: Gauges, totals: Iterable[Total]) -> None:
     )
 
 
-def _whose(total: Total) -> dict[str, str]:
+def _labels(total: Total) -> dict[str, str]:
     return {"handler": total.handler, "tenant": total.tenant, "destination": total.destination}
 
 
@@ -225,6 +225,6 @@ def _series(totals: Iterable[Total]) -> list[tuple[Labels, Mapping[str, int]]]:
     """Group histogram buckets by handler, tenant and destination."""
     found: dict[tuple[str, ...], dict[str, int]] = {}
     for one in totals:
-        found.setdefault(tuple(_whose(one).values()), {})[one.detail] = one.total
+        found.setdefault(tuple(_labels(one).values()), {})[one.detail] = one.total
     names = ("handler", "tenant", "destination")
     return [(dict(zip(names, whose, strict=True)), counts) for whose, counts in found.items()]

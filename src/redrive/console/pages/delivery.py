@@ -41,7 +41,7 @@ _WAITS: Final = {
 }
 _OF_OTHERS: Final = ("in_line", "solo", "rate", "concurrency", "overload")
 """Reasons that reveal other tenants' activity."""
-_SHARED_BLOCKS: Final = ("blocked", "breaker_open", "breaker_half_open")
+_SHARED: Final = ("blocked", "breaker_open", "breaker_half_open")
 """Reasons whose text describes responses and attempt counts, possibly of other tenants."""
 
 
@@ -189,9 +189,7 @@ def _visible_reasons(visit: Visit, because: Because) -> list[Reason]:
     reasons = [Reason(because.code, because.text), *because.also]
     if visit.actor.sees_all:
         return reasons
-    return [
-        replace(one, text="") if one.code in _SHARED_BLOCKS else one for one in reasons if one.code not in _OF_OTHERS
-    ]
+    return [replace(one, text="") if one.code in _SHARED else one for one in reasons if one.code not in _OF_OTHERS]
 
 
 def _dead(view: DeliveryView, target: str, last: AttemptView | None, because: Because, now: int) -> Headline:

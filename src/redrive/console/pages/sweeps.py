@@ -21,7 +21,7 @@ from redrive.scheduling.schedules import OccurrenceView, ScheduleView
 
 _RUNS: Final = 14
 _LISTED: Final = 30
-_MOST: Final = 1_000
+_MAX_RUNS: Final = 1_000
 _TENANTS: Final = 200
 _ENDED: Final = {
     "delivered": Sign("ok", "off", "complete"),
@@ -63,7 +63,7 @@ _STATES: Final = {
     "empty": Sign("noop", "off", "nothing to do"),
     "gone": Sign("noop", "off", "nothing to do: tenant removed"),
 }
-_FIRST: Final = list(_STATES)
+_STATE_ORDER: Final = list(_STATES)
 
 
 class Line(NamedTuple):
@@ -111,7 +111,7 @@ def stands(one: SweepView) -> Sign:
     return Sign("ok", "off", "complete") if one.ended_at is not None else Sign("run", "run", "running")
 
 
-def _off(one: SweepView) -> str | None:
+def _disabled_reason(one: SweepView) -> str | None:
     """Explain a sweep that left rows because its policy was disabled or changed."""
     if one.ended_at is None or not one.disabled:
         return None
@@ -141,7 +141,7 @@ def listed(visit: Visit) -> Response:
         headline=_headline(lines, next((run for run in runs if run.sign is SOME_DEAD), None), found),
         lines=lines,
         runs=runs[:last],
-        more=min(last * 4, _MOST) if len(runs) >= last < _MOST else None,
+        more=min(last * 4, _MAX_RUNS) if len(runs) >= last < _MAX_RUNS else None,
         missing=missing,
         sign=sign,
         took=took,
@@ -151,8 +151,8 @@ def listed(visit: Visit) -> Response:
 def _last(visit: Visit) -> int:
     """Parse the ``last`` parameter: the number of runs to list."""
     text = visit.given("last") or str(_LISTED)
-    if not text.isdecimal() or not 1 <= int(text[:9]) <= _MOST:
-        raise InvalidInput(f"last must be a whole number from 1 to {_MOST}", param="last")
+    if not text.isdecimal() or not 1 <= int(text[:9]) <= _MAX_RUNS:
+        raise InvalidInput(f"last must be a whole number from 1 to {_MAX_RUNS}", param="last")
     return int(text)
 
 
@@ -187,7 +187,14 @@ def _runs(
 ) -> list[Run]:
     """Merge scheduled runs and sweeps, newest first. A run that started a sweep is listed as that sweep."""
     runs = [
-        Run(one.due_at, one.id, SOME_DEAD if broken[one.id] else stands(one), None, one, _off(one) or one.problem)
+        Run(
+            one.due_at,
+            one.id,
+            SOME_DEAD if broken[one.id] else stands(one),
+            None,
+            one,
+            _disabled_reason(one) or one.problem,
+        )
         for one in found
     ]
     swept = {one.id for one in found}
@@ -263,7 +270,7 @@ def show(visit: Visit) -> Response:
         view=view,
         rule=rule,
         receipts=sweeps.receipts(view.id),
-        headline=_told(view, broken, visit.now, deletes=rule.deletes),
+        headline=_sweep_headline(view, broken, visit.now, deletes=rule.deletes),
         tenants=tenants,
         totals=totals,
         broken=broken,
@@ -291,10 +298,12 @@ def _worst(found: Iterable[TenantView], totals: dict[str, int], states: Counter[
             states[one.state] += 1
             yield one
 
-    return heapq.nsmallest(_TENANTS, counted(), key=lambda one: (_FIRST.index(one.state), -one.eligible, one.tenant))
+    return heapq.nsmallest(
+        _TENANTS, counted(), key=lambda one: (_STATE_ORDER.index(one.state), -one.eligible, one.tenant)
+    )
 
 
-def _told(view: SweepView, broken: TenantView | None, now: int, *, deletes: bool) -> Headline:
+def _sweep_headline(view: SweepView, broken: TenantView | None, now: int, *, deletes: bool) -> Headline:
     rows = (
         f"{plural(view.deleted, 'row')} older than {clock(view.cutoff_at, now)} {'deleted' if deletes else 'updated'}"
     )
@@ -312,6 +321,6 @@ def _told(view: SweepView, broken: TenantView | None, now: int, *, deletes: bool
     if view.ended_at is None:
         title = f"{view.done:,} of {plural(view.partitions, 'partition')} done"
         return Headline("run", "run", title, f"Started {ago(view.began_at, now)}. {rows}{held}.")
-    if (off := _off(view)) is not None:
+    if (off := _disabled_reason(view)) is not None:
         return Headline("off", "warn", f"Incomplete: {off}", f"{rows}{held}.")
     return Headline("ok", "off", f"Done: {rows}", f"Finished in {took(view)}{held}.")
