@@ -1,1 +1,1 @@
-"""The command ``redrive``: a thin face over :class:`redrive.app.Redrive` and its use-cases."""
+"""The ``redrive`` command line, a thin interface over :class:`redrive.app.Redrive`."""

@@ -1,4 +1,4 @@
-"""How a function becomes a command: the options every command takes, and how every command ends."""
+"""Registers functions as commands, with shared options and error handling."""
 
 from __future__ import annotations
 
@@ -107,19 +107,19 @@ VALUED: Final = frozenset(
     for flag in (option.default, *option.param_decls)
     if kind not in (bool, int)
 )
-"""Options that may stand before a command, and are followed by a value."""
+"""Options that take a value and may precede the command name."""
 
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do it without asking")]
 Reason = Annotated[str, typer.Option("--reason", help="Why; it is kept on the ledger", metavar="TEXT")]
 WhyNot = Annotated[str | None, typer.Option("--reason", help="Why; it is kept on the ledger", metavar="TEXT")]
-"""For commands that go without one: whatever changes something takes a reason."""
+"""An optional ``--reason``, for commands that change state but do not require one."""
 
 
 class _Flags:
-    """Help that shows ``--yes`` as it is typed, where Typer shows ``--yes <bool>``."""
+    """Mixin that shows a flag in help as ``--yes`` instead of Typer's ``--yes <bool>``."""
 
     def get_params(self, ctx: Any) -> list[Any]:
-        """As Typer's own, without the type of options that take no value."""
+        """Return the parameters, clearing the metavar of options that take no value."""
         found: list[Any] = super().get_params(ctx)  # type: ignore[misc]
         for one in found:
             if getattr(one, "is_flag", False) or getattr(one, "count", False):
@@ -128,11 +128,11 @@ class _Flags:
 
 
 class Command(_Flags, TyperCommand):
-    """One command."""
+    """A command whose help shows flags without a type."""
 
 
 class Group(_Flags, TyperGroup):
-    """A group of commands."""
+    """A command group whose help shows flags without a type."""
 
 
 def command(
@@ -143,11 +143,11 @@ def command(
     options: Mapping[str, Any] | None = None,
     hidden: bool = False,
 ) -> Callable[[Callable[..., int | None]], Callable[..., None]]:
-    """Make ``function(session, ...)`` a command of ``group``; what it returns is the exit status.
+    """Return a decorator that registers ``function(session, ...)`` as a command of ``group``.
 
-    Beside its own parameters it takes the options of :data:`GLOBAL`, and flags for the settings in
-    :data:`ALWAYS` and ``settings``, which reach it through ``session.settings``. ``options`` (name to
-    annotation) are handed to it as one dictionary ``options``.
+    The function returns the exit code, and its docstring is the help text. The command also accepts the :data:`GLOBAL`
+    options and the settings in :data:`ALWAYS` and ``settings``, which the function reads from ``session.settings``.
+    ``options`` maps more option names to annotations; their values are passed in one ``options`` dictionary.
     """
 
     def attach(function: Callable[..., int | None]) -> Callable[..., None]:
@@ -178,9 +178,9 @@ def command(
 
 
 def default(group: typer.Typer, *, settings: Sequence[str] = ()) -> Callable[[Callable[..., int | None]], None]:
-    """Make ``function(session, ...)`` what ``group`` itself does where none of its commands is named.
+    """Return a decorator like :func:`command` for the function to run when ``group`` gets no subcommand.
 
-    As :func:`command`. Where one is named, the options of every command that stand before it are that command's.
+    If there is a subcommand, it inherits the global options that precede it.
     """
 
     def attach(function: Callable[..., int | None]) -> None:
@@ -206,7 +206,7 @@ def default(group: typer.Typer, *, settings: Sequence[str] = ()) -> Callable[[Ca
 
 
 def check_reason(reason: str) -> None:
-    """Raises :class:`InvalidInput` for a reason that says nothing."""
+    """Raise :class:`InvalidInput` if the reason is blank."""
     if not reason.strip():
         raise InvalidInput(
             "a reason is required", param="reason", hint="it is kept on the ledger, for whoever asks why"
@@ -214,13 +214,13 @@ def check_reason(reason: str) -> None:
 
 
 def _help(function: Callable[..., Any]) -> str:
-    """The docstring with each paragraph on one line: the terminal wraps it."""
+    """Return the docstring with each paragraph on one line, so that it wraps to the terminal's width."""
     paragraphs = (inspect.getdoc(function) or "").split("\n\n")
     return "\n\n".join(" ".join(paragraph.split()) for paragraph in paragraphs)
 
 
 def root(group: typer.Typer, version: Any, text: str) -> None:
-    """Let the options of every command stand before the command's name too; the nearer one wins."""
+    """Accept global options before the command name. An option after the name takes precedence."""
     flags = {name: SETTINGS[name] for name in ALWAYS}
 
     def callback(ctx: typer.Context, **given: Any) -> None:
@@ -264,7 +264,7 @@ def _session(ctx: typer.Context, given: dict[str, Any], flags: Mapping[str, Any]
 
 
 def _as_typed(ctx: typer.Context, exc: RedriveError) -> None:
-    """Let an error name the option that was typed, and not what it is called inside: ``--for is not a duration``."""
+    """Replace the parameter name that starts an error message with the flag that the user typed."""
     name = exc.param or ""
     flag = f"--{name.replace('_', '-')}"
     typed = {one for own in ctx.command.params if _given(ctx, own.name) for one in own.opts}
@@ -311,7 +311,7 @@ def _run(ctx: typer.Context, session: Session, function: Callable[[], int | None
 
 
 def unwritten(out: Output, exc: OSError) -> int:
-    """What was to be printed could not be: the disk is full, for example."""
+    """Report a failure to write the output, such as a full disk, and return the exit code."""
     silence_stdout()
     out.failure(
         {
@@ -325,15 +325,15 @@ def unwritten(out: Output, exc: OSError) -> int:
 
 
 def silence_stdout() -> None:
-    """The reader went away: nothing more is written, and nothing is said about it."""
+    """Discard further output, so that flushing a broken stdout at exit does not fail again."""
     with contextlib.suppress(OSError, ValueError):
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
 def unexpected(out: Output, exc: Exception) -> int:
-    """An error that redrive did not raise on purpose: one sentence, and the traceback where it was asked for."""
+    """Report an unexpected exception, with its traceback if ``-v`` was passed, and return the exit code."""
     place = traceback.extract_tb(exc.__traceback__)[-1] if exc.__traceback__ else None
-    at = f" at {os.path.basename(place.filename)}:{place.lineno}" if place else ""  # noqa: PTH119 - a name to show
+    at = f" at {os.path.basename(place.filename)}:{place.lineno}" if place else ""  # noqa: PTH119 - display only
     out.failure(
         {
             "code": "internal",

@@ -1,4 +1,4 @@
-"""The console and the API beside ``redrive up``."""
+"""Serves the console and the API for ``redrive up``."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _NEEDED: Final = ("starlette", "jinja2", "uvicorn")
 
 @contextlib.contextmanager
 def served(session: Session) -> Iterator[None]:
-    """Meanwhile serve both where the settings say, and tell a link that signs in once."""
+    """Serve the console and the API for the duration of the block, and print a single-use sign-in link."""
     place = session.settings.console
     if place is None:
         yield

@@ -1,4 +1,4 @@
-"""Registering a destination: an address that is refused says what to allow, and a new secret goes to a file."""
+"""Address checks, warnings and secret generation for adding or changing a destination."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from redrive.webhooks.url import parse_url
 
 
 def check_address(session: Session, settings: DestinationSettings) -> None:
-    """The address guard's check, with everything that is missing in one hint: an operator must allow each."""
+    """Check the URL against the SSRF policy. The error's hint lists every setting needed to allow it."""
     if session.far is not None:
-        return  # what it may reach is the server's to say
+        return  # The server applies its own policy.
     policy = session.app().address_policy
     try:
         settings.target(policy)
@@ -48,7 +48,7 @@ def check_address(session: Session, settings: DestinationSettings) -> None:
 
 
 def warn_of_token(session: Session, url: str) -> None:
-    """Say so where a URL seems to carry a credential: it is stored as it is. Only the parameter's name is repeated."""
+    """Warn if a query parameter looks like a credential. The warning omits the parameter's value."""
     names = [name for name, _ in parse_qsl(urlsplit(url).query, keep_blank_values=True) if is_sensitive(name)]
     if names:
         session.out.warn(
@@ -58,7 +58,7 @@ def warn_of_token(session: Session, url: str) -> None:
 
 
 def warn_of_files(session: Session, settings: DestinationSettings) -> None:
-    """Say so where a certificate's file cannot be used: no error, since it may be on the workers' hosts alone."""
+    """Warn about an unusable certificate file. This is not an error, because it may exist only on worker hosts."""
     if session.far is not None:
         return  # the server reads them
     found = unusable(settings.tls())
@@ -69,7 +69,7 @@ def warn_of_files(session: Session, settings: DestinationSettings) -> None:
 
 
 def _missing_networks(policy: AddressPolicy, host: str) -> list[str]:
-    """What an operator would have to allow for a host of the own machine or network. Never more than that."""
+    """Return the networks to allow for a loopback or private host. Other blocked ranges are never suggested."""
     if host == "localhost" or host.endswith(".localhost"):
         return ["127.0.0.0/8", "::1/128"] if policy.judge("127.0.0.1") and policy.judge("::1") else []
     reason = policy.judge(host)
@@ -82,7 +82,7 @@ def _missing_networks(policy: AddressPolicy, host: str) -> list[str]:
 
 @contextlib.contextmanager
 def new_secret(session: Session, path: str | None) -> Iterator[str | None]:
-    """A new signing secret in a file that only its owner can read; gone again if what follows fails."""
+    """Write a new signing secret to an owner-only file and yield its reference. Delete it if the block fails."""
     if path is None:
         yield None
         return

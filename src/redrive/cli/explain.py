@@ -1,4 +1,4 @@
-"""One sentence first: where a delivery, or the whole ledger, stands, why, and what happens next."""
+"""One-line explanations of the state of a delivery or the ledger, in the form ``cause | next step``."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ _STYLES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Known:
-    """What an explanation is made from."""
+    """The data needed to explain one delivery."""
 
     view: DeliveryView
     attempts: Sequence[AttemptView]
@@ -51,32 +51,32 @@ class Known:
     """Destination IDs to names."""
     now: int
     served: bool | None = None
-    """Whether a live worker executes its handler; None if that was not looked up."""
+    """Whether a running worker has the delivery's handler, or None if this was not checked."""
     paused: Sequence[PauseView] = ()
-    """The pauses that stand over it."""
+    """The pauses that apply to the delivery."""
 
     @property
     def target(self) -> str:
-        """The destination's name, or what was given as one; the handler where there is none."""
+        """The destination's name, or the handler's if there is no destination."""
         view = self.view
         return self.names.get(view.destination, view.destination) or f"handler {view.handler}"
 
 
 def explain(known: Known) -> str:
-    """``why | next``, in the words of the ledger."""
+    """Explain a delivery's state as ``cause | next step``."""
     why, then = _WHY[known.view.disposition](known)
     return f"{why} | {then}"
 
 
 def reason(attempt: AttemptView) -> str:
-    """``http_503``, or where there was no answer the category and the exception: ``handler_error (KeyError)``."""
+    """Format an attempt's result: ``http_503``, or ``handler_error (KeyError)`` if there is no HTTP status."""
     if attempt.status is not None:
         return f"http_{attempt.status}"
     return attempt.category + (f" ({attempt.error})" if attempt.error is not None else "")
 
 
 def last(view: DeliveryView | DeadLetterView) -> str:
-    """How the last attempt ended, for a list: ``handler_error (KeyError)``."""
+    """Format the last attempt's result for a list: ``handler_error (KeyError)``."""
     category = view.last_category if isinstance(view, DeliveryView) else view.category
     return (category or "-") + (f" ({view.last_error})" if view.last_error is not None else "")
 
@@ -86,7 +86,7 @@ def _at(us: int, now: int) -> str:
 
 
 def pause_text(pause: PauseView, names: Mapping[str, str], now: int) -> str:
-    """``destination orders is paused by ada since ..., until ...: why``."""
+    """Format a pause: ``destination orders is paused by ada since ... until ...: reason``."""
     what = "everything" if pause.kind == "all" else f"{pause.kind} {names.get(pause.name, pause.name)}"
     until = "somebody resumes it" if pause.until_at is None else f"{utc(pause.until_at)} ({ago(pause.until_at, now)})"
     since = f"{utc(pause.paused_at)} ({ago(pause.paused_at, now)})"
@@ -95,7 +95,7 @@ def pause_text(pause: PauseView, names: Mapping[str, str], now: int) -> str:
 
 
 def _last(known: Known) -> str:
-    """``, last http_503 from orders at ...``; nothing if no attempt has ended."""
+    """Return ``, last http_503 from orders at ...``, or an empty string if no attempt has finished."""
     mine = [attempt for attempt in known.attempts if attempt.generation == known.view.generation]
     if not mine:
         return ""
@@ -127,13 +127,13 @@ def _dead(known: Known) -> tuple[str, str]:
         return why, f"{_effect(known)}; close it: redrive dead discard {view.id} --resolved applied"
     again = f"nothing sends it again by itself; when its cause is mended: redrive replay {view.id}"
     latest = known.entries[-1]
-    if latest.kind == "withdrawn":  # whatever was to bring it back may go on
+    if latest.kind == "withdrawn":  # The replay that withdrew it may still be resumed.
         again = f"not attempted again, since {latest.facts['reason']}; what comes next: redrive why {view.id}"
     return why, f"{again}; {_effect(known)}"
 
 
 def _effect(known: Known) -> str:
-    """Whether a dead delivery may have taken effect all the same, and what to do before it is done by other means."""
+    """Describe whether a dead-lettered delivery may have taken effect, and what to check before repeating it."""
     webhook = not runs_user_code(known.view.handler)
     confirmed = [entry.at for entry in known.entries if entry.kind in ("evidence_delivered", "evidence_no_op")]
     if confirmed:
@@ -242,9 +242,9 @@ _WHY = {
 
 
 def explain_status(view: StatusView, names: Mapping[str, str] | None = None, closed: Sequence[str] = ()) -> str:
-    """``cause | what to do``: the worst thing first.
+    """Summarize the ledger's most serious problem as ``cause | next step``.
 
-    ``names`` are destination IDs to names, ``closed`` the sentences on ``view.closed``.
+    ``names`` maps destination IDs to names. ``closed`` has one description per blocked scope in ``view.closed``.
     """
     names = names or {}
     due, dead = view.due, view.dead_letters_open
@@ -307,13 +307,13 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
 
 
 def _ask(view: GateView, names: Mapping[str, str]) -> str:
-    """The command that tells more of a closed gate."""
+    """Return the command that shows why a limit scope is blocked."""
     if view.kind == "credential":
         return "redrive limit list"
     if view.kind != "destination":
         return "redrive why" if view.kind == "all" else f"redrive why --{view.kind} {shlex.quote(view.name)}"
     name = names.get(view.name, view.name)
-    alike = sum(other == name for other in names.values()) > 1  # each of another tenant
+    alike = sum(other == name for other in names.values()) > 1  # Several tenants use this name.
     return f"redrive why --destination {shlex.quote(view.name if alike else name)}"
 
 
@@ -322,13 +322,13 @@ def _wait(count: Count) -> str:
 
 
 def _whole(us: int | None) -> int:
-    """Whole seconds, where there are any: for people."""
+    """Round a duration of ten seconds or more down to whole seconds, for display."""
     value = us or 0
     return value if value < 10_000_000 else value - value % 1_000_000
 
 
 def entry_line(entry: TimelineEntry, now: int) -> tuple[str, str, Text]:
-    """When, how long ago, and what."""
+    """Format a timeline entry as (timestamp, relative time, description)."""
     kind = entry.kind if entry.kind != "attempt" else str(entry.facts.get("outcome", ""))
     policy = f", policy {entry.facts['policy_version']}" if "policy_version" in entry.facts else ""
     return utc(entry.at, digits=3), ago(entry.at, now), Text(safe(entry.text) + policy, style=_STYLES.get(kind, ""))

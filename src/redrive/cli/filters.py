@@ -1,4 +1,4 @@
-"""What lists have in common: the filters as options, pages, and what an item looks like as JSON."""
+"""Filter options, pagination and JSON output shared by the list commands."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from redrive.ledger.queries.criteria import DeadFilter, DeliveryFilter
 
 ALL_PAGE: Final = 500
-"""How many are read at once with --all."""
+"""Page size used with ``--all``."""
 
 
 def _filter(annotation: Any, name: str, text: str, metavar: str | None = "NAME", **more: Any) -> Any:
@@ -56,7 +56,7 @@ All = Annotated[bool, typer.Option("--all", help="Every page, as it is read")]
 
 
 def print_pages(session: Session, pages: Iterator[Any], show: Any, nothing: Callable[[], str]) -> None:
-    """Each page as a table, and how to go on."""
+    """Print each page as a table, followed by the cursor of the next page."""
     found, cursor = False, None
     for page in pages:
         cursor = page.next
@@ -70,7 +70,7 @@ def print_pages(session: Session, pages: Iterator[Any], show: Any, nothing: Call
 
 
 def pages(search: Callable[[str | None, int], Any], after: str | None, limit: int, every: bool) -> Iterator[Any]:
-    """One page, or with ``every`` all of them, as they are read."""
+    """Yield one page, or all pages lazily if ``every`` is true."""
     if not every:
         yield search(after, limit)
         return
@@ -83,7 +83,7 @@ def pages(search: Callable[[str | None, int], Any], after: str | None, limit: in
 
 
 def shown(pages: Iterator[Any], names: Mapping[str, str], following: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    """The items of pages as JSON; in the end ``following`` says where to go on."""
+    """Yield the items as JSON objects, and store the next page's cursor in ``following``."""
     for page in pages:
         for item in page.items:
             yield named(item.as_dict(), names)
@@ -91,12 +91,12 @@ def shown(pages: Iterator[Any], names: Mapping[str, str], following: dict[str, A
 
 
 def named(shown: dict[str, Any], names: Mapping[str, str]) -> dict[str, Any]:
-    """A record's JSON with the destination's name beside its ID."""
+    """Add ``destination_name`` to a record's JSON."""
     return {**shown, "destination_name": names.get(shown["destination"])}
 
 
 def destination_id(session: Session, name: str | None, tenant: str | None) -> str | None:
-    """What the ledger calls a destination: the ID of a registered one; the text itself for jobs."""
+    """Resolve a webhook destination's name to its ID. Other names, such as job destinations, are returned as is."""
     if name is None or name.startswith("dst_"):
         return name
     found = [item for item in session.app().destinations.list(tenant=tenant) if item.name == name]
@@ -107,7 +107,7 @@ def destination_id(session: Session, name: str | None, tenant: str | None) -> st
 
 
 def nothing(session: Session, what: str, filters: DeadFilter | DeliveryFilter) -> str:
-    """That nothing matches, and of a name that nothing is known by, which may have been meant."""
+    """Return the message for an empty result, with a suggestion if a filter contains an unknown name."""
     wrong = session.operations.naming.unknown(filters)
     if wrong is None:
         return f"no {what} matches"
@@ -115,7 +115,7 @@ def nothing(session: Session, what: str, filters: DeadFilter | DeliveryFilter) -
 
 
 def common_filter(session: Session, options: Mapping[str, Any]) -> dict[str, Any]:
-    """The filters that deliveries and dead letters share."""
+    """Parse the filters that deliveries and dead letters share."""
     now = session.now()
     category = options["category"]
     destination = destination_id(session, options["destination"], options["tenant"])
@@ -134,7 +134,7 @@ def common_filter(session: Session, options: Mapping[str, Any]) -> dict[str, Any
 
 
 def delivery_filter(session: Session, options: Mapping[str, Any]) -> DeliveryFilter:
-    """The filter that the options describe."""
+    """Build a delivery filter from the options."""
     from redrive.ledger.queries.search import DeliveryFilter
 
     states = None

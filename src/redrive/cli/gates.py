@@ -1,4 +1,4 @@
-"""Naming a gate on the command line."""
+"""Options that select a limit scope (:class:`Gate`), and formatting of scopes."""
 
 from __future__ import annotations
 
@@ -45,13 +45,13 @@ HINT: Final = "give --all, --handler, --destination, --tenant or --credential"
 
 
 def gate_of(session: Session, options: Mapping[str, Any], *, ahead: bool = False) -> tuple[Gate, bool]:
-    """The one gate that the options name, to put something in force there; and whether anything is known by its name.
+    """Return the limit scope that the options select, and whether its name is known.
 
-    By a name that nothing is known by it would stand over nothing, and nobody would notice: that is refused, unless it
-    is said to be meant. With ``ahead``, for what is set before the first work comes, it is taken with a warning; but a
-    destination's is refused all the same, since once it is registered its gate is another.
+    An unknown name is rejected without ``--as-is``, because a pause or limit on a typo would silently do nothing.
+    ``ahead`` turns that error into a warning, for limits set before the first delivery. It does not apply to
+    destinations, whose scope changes to their ID when they are registered.
 
-    Raises :class:`InvalidInput` and :class:`NotFound`.
+    Raises :class:`InvalidInput` unless exactly one scope is selected, and :class:`NotFound` for an unknown name.
     """
     gate = _named(options)
     meant = session.operations.naming.meant(gate, tenant=options["tenant"], as_is=options["as_is"])
@@ -72,10 +72,10 @@ def gate_of(session: Session, options: Mapping[str, Any], *, ahead: bool = False
 
 
 def at_gate(session: Session, options: Mapping[str, Any], act: Callable[[Gate], T]) -> tuple[Gate, T]:
-    """The gate that the options name, and what ``act`` returns of it.
+    """Call ``act`` on the selected limit scope, and return the scope and the result.
 
-    Where it finds nothing at a registered destination, it is asked of what handlers call so: that may have been named
-    before the destination was registered. Raises what ``act`` raised first.
+    If ``act`` raises :class:`NotFound` for a webhook destination, try the job destination of the same name, which may
+    have been paused or limited before the registration. If both fail, raise the first error.
     """
     gate = _named(options)
     meant = session.operations.naming.meant(gate, tenant=options["tenant"], as_is=options["as_is"])
@@ -89,7 +89,7 @@ def at_gate(session: Session, options: Mapping[str, Any], act: Callable[[Gate], 
 
 
 def _named(options: Mapping[str, Any]) -> Gate:
-    """The gate as the options name it; a destination by whatever was given."""
+    """Build the limit scope from the options, without resolving a destination's name."""
     destination, tenant, as_is = options["destination"], options["tenant"], options["as_is"]
     named = [name for name in GATE if name != "as_is" and options[name] not in (None, False)]
     if destination is not None and tenant is not None:
@@ -111,12 +111,12 @@ def _named(options: Mapping[str, Any]) -> Gate:
 
 
 def gate_text(kind: str, name: str, names: Mapping[str, str]) -> str:
-    """A gate for people: ``destination acme``."""
+    """Format a limit scope for display: ``destination acme``."""
     return "everything" if kind == "all" else f"{kind} {names.get(name, name)}"
 
 
 def gate_options(kind: str, name: str, names: Mapping[str, str]) -> str:
-    """The options that name a gate: ``--destination acme``. ``names`` are destination IDs to names."""
+    """Format the options that select a scope: ``--destination acme``. ``names`` maps destination IDs to names."""
     if kind == "all":
         return "--all"
     called, more = names.get(name, name), ""
@@ -129,7 +129,7 @@ def gate_options(kind: str, name: str, names: Mapping[str, str]) -> str:
 
 
 def gates_json(session: Session, views: Iterable[Record]) -> Iterator[dict[str, Any]]:
-    """What stands at gates as JSON, with the name and tenant of a registered destination beside its ID."""
+    """Yield limits or pauses as JSON, adding the name and tenant of webhook destinations."""
     registered = session.operations.naming.destinations()
     for view in views:
         shown = view.as_dict()
@@ -138,5 +138,5 @@ def gates_json(session: Session, views: Iterable[Record]) -> Iterator[dict[str, 
 
 
 def gate_json(session: Session, view: Record) -> dict[str, Any]:
-    """As :func:`gates_json`, of one."""
+    """Convert one record like :func:`gates_json`."""
     return next(gates_json(session, [view]))

@@ -1,8 +1,8 @@
-"""The command ``redrive``.
+"""Entry point of the ``redrive`` command.
 
-Exit codes: 0 done (an empty answer included), 1 failed, 2 wrong usage or settings, 3 declined, 4 the ledger is of
-another environment, 5 something is in the way or failed again, 6 a conflict with what is recorded, 8 not ended yet,
-130 interrupted.
+Exit codes: 0 success (including an empty result), 1 failure, 2 invalid usage or configuration, 3 not confirmed, 4 the
+ledger belongs to another environment, 5 work is blocked or failed again, 6 conflict with stored data, 8 still in
+progress, 130 interrupted.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ Start with: redrive init, then redrive destination add, redrive publish and redr
 
 
 class Root(Group):
-    """Ends every way a command line can go wrong with a status and a sentence, and never with a traceback."""
+    """The top-level group. Reports every failure as a message and an exit code instead of a traceback."""
 
     def main(self, args: Sequence[str] | None = None, *rest: Any, **extra: Any) -> Any:
-        """As Click's own, with our exit codes; in the JSON modes a wrong usage is one document too."""
+        """Run the command and exit with redrive's exit code. The JSON modes report usage errors as JSON too."""
         argv = list(sys.argv[1:] if args is None else args)
-        if sys.stdout is None:  # closed by the caller (``>&-``), who wants no output
-            sys.stdout = open(os.devnull, "w")  # noqa: SIM115, PTH123 - it is the process's until its end
+        if sys.stdout is None:  # The caller closed stdout (``>&-``).
+            sys.stdout = open(os.devnull, "w")  # noqa: SIM115, PTH123 - stays open until exit
         extra["standalone_mode"] = False
         out = Output(_mode(argv), verbosity=_verbosity(argv))
         try:
@@ -65,7 +65,7 @@ def _usage(out: Output, exc: Any) -> int:
 
 
 def _mode(argv: Sequence[str]) -> Mode:
-    """The output mode of a command line that may be wrong otherwise."""
+    """Find the output mode without parsing the command line, which may be invalid."""
     chosen = Mode.TABLE
     for before, word in zip(("", *argv), argv, strict=False):
         value = None
@@ -130,11 +130,11 @@ MODULES: Final = {
     "backup": "backup",
     "replay": "replay",
 }
-"""Where the first word of a command is implemented. ``--help`` lists them in this order, groups last."""
+"""The module that implements each top-level command."""
 
 
 def application(first: str | None = None) -> typer.Typer:
-    """All commands; or those of this first word, since loading the others would take most of the time."""
+    """Build the application. If ``first`` names a command, load only its module, which makes startup much faster."""
     app = typer.Typer(
         name="redrive",
         cls=Root,
@@ -161,7 +161,7 @@ def __getattr__(name: str) -> Any:
 
 
 def first_word(argv: Sequence[str]) -> str | None:
-    """What is called: the first word that is neither an option nor the value of one."""
+    """Return the command name: the first argument that is neither an option nor an option's value."""
     words = iter(argv)
     for word in words:
         if word in VALUED:
@@ -172,8 +172,8 @@ def first_word(argv: Sequence[str]) -> str | None:
 
 
 def main() -> None:
-    """The console script."""
+    """Run the console script."""
     first = first_word(sys.argv[1:])
-    # What is wrong is told beside all there is, and so are a shell's completions.
+    # Help, suggestions for a mistyped command and shell completion need all commands loaded.
     is_known = first in MODULES and "_REDRIVE_COMPLETE" not in os.environ
     application(first if is_known else None)(prog_name="redrive")

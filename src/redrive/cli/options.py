@@ -1,4 +1,4 @@
-"""The options that describe a destination, and what they make of its settings."""
+"""Destination and retry policy options, and their conversion to settings."""
 
 from __future__ import annotations
 
@@ -102,7 +102,7 @@ _READERS: Final[Mapping[str, Callable[[Any], Any]]] = {
 def described(
     base: DestinationSettings, options: Mapping[str, Any], clear: list[str] | None = None
 ) -> DestinationSettings:
-    """``base`` with every option that was given over it; ``clear`` names settings that go back to their default."""
+    """Return ``base`` with the settings in ``clear`` reset to their defaults and the given options applied."""
     given = {name: value for name, value in options.items() if value not in (None, []) and name != "generate_secret"}
     changes: dict[str, Any] = _cleared(clear or [])
     policy: dict[str, Any] = {name: given.pop(name) for name in _POLICY if name in given}
@@ -117,7 +117,7 @@ def described(
 
 
 def with_options(base: Policy, options: Mapping[str, Any]) -> Policy:
-    """``base`` with every option of :data:`POLICY` that was given over it."""
+    """Return ``base`` with the given :data:`POLICY` options applied."""
     given = {name: value for name, value in options.items() if value is not None}
     try:
         return replace(base, **given)
@@ -139,11 +139,11 @@ def _cleared(names: list[str]) -> dict[str, Any]:
 
 
 def _header(text: str) -> tuple[str, str]:
-    """``Name: value``. What is wrong with it is said without repeating it: the value may be a credential."""
+    """Parse ``Name: value``. The error omits the text, which may contain a credential."""
     name, colon, value = text.partition(":")
     if not colon:
         raise InvalidInput("a header is 'Name: value'", param="headers")
-    # Only the spaces after the colon are syntax; any other white space is for the header check to refuse.
+    # Strip only the spaces after the colon, so that header validation sees any other whitespace.
     return name, value.lstrip(" ")
 
 

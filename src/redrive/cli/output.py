@@ -1,4 +1,4 @@
-"""What commands print: data on stdout as a table, one JSON document or JSON lines; everything else on stderr."""
+"""Command output. Data goes to stdout as a table, JSON or JSON Lines. Messages go to stderr."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ Cell = str | Text
 
 
 class Mode(enum.StrEnum):
-    """How data is printed."""
+    """An output format."""
 
     TABLE = "table"
     JSON = "json"
@@ -57,12 +57,12 @@ class NotConfirmed(RedriveError):
 
 
 def safe(text: object) -> str:
-    """Text from the ledger for a terminal: controls and bidirectional overrides become visible escapes."""
+    """Escape control characters and bidirectional overrides, so that untrusted text is safe on a terminal."""
     return _UNPRINTABLE.sub(lambda match: match[0].encode("unicode_escape").decode("ascii"), str(text))
 
 
 def ago(us: int, now: int) -> str:
-    """How far an instant is from ``now``: ``3 min ago``, ``in 12 s``, ``now``."""
+    """Format a time relative to ``now``: ``3 min ago``, ``in 12 s`` or ``now``."""
     away = abs(us - now)
     if away < 1_000_000:
         return "now"
@@ -70,34 +70,32 @@ def ago(us: int, now: int) -> str:
 
 
 def when(us: int, now: int) -> str:
-    """Both: ``3 min ago (2026-08-21 02:00:00Z)``."""
+    """Format a time as both relative and absolute: ``3 min ago (2026-08-21 02:00:00Z)``."""
     return f"{ago(us, now)} ({utc(us)})"
 
 
 def plural(count: int, noun: str) -> str:
-    """``1 attempt``, ``2 deliveries``."""
+    """Format a count with its noun: ``1 attempt``, ``2 deliveries``."""
     if count == 1:
         return f"1 {noun}"
     return f"{count:,} {noun[:-1]}ies" if noun.endswith("y") else f"{count:,} {noun}s"
 
 
 def counted(count: Count, noun: str) -> str:
-    """As :func:`plural`, of a count that may have stopped at its cap: ``100,000+ deliveries``."""
+    """Format a possibly capped count with its noun: ``100,000+ deliveries``."""
     many = plural(2, noun).partition(" ")[2]
     return plural(1, noun) if count == Count(1) else f"{count} {many}"
 
 
 class TextFormatter(logging.Formatter):
-    """The log as text, in which whatever somebody else wrote stays on its line: a name or an exception may hold colours
-    for a terminal, or a line that looks like the log's own. So the lines of a traceback are set in.
-    """
+    """A log formatter that stops names and exceptions from injecting terminal escapes or forging log lines."""
 
-    def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802 - the base class calls it so
-        """One line."""
+    def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802 - overrides the base class
+        """Format the message as one escaped line."""
         return safe(super().formatMessage(record))
 
     def formatException(self, ei: Any) -> str:  # noqa: N802
-        """Some more, none of which begins with a time."""
+        """Escape and indent the traceback, so that none of its lines looks like a log record."""
         return "\n".join(f"  {safe(line)}" for line in super().formatException(ei).split("\n"))
 
 
@@ -114,18 +112,18 @@ class Output:
 
     @property
     def is_table(self) -> bool:
-        """Whether a person reads stdout."""
+        """Whether the output is human-readable rather than JSON."""
         return self.mode is Mode.TABLE
 
     # --- data ---------------------------------------------------------------------------------------
 
     def document(self, data: Any) -> None:
-        """One JSON document; in ``jsonl`` on one line."""
+        """Print one JSON document, on a single line in ``jsonl`` mode."""
         indent = 2 if self.mode is Mode.JSON else None
         self._write(json.dumps(data, indent=indent, allow_nan=False) + "\n")
 
     def records(self, items: Iterable[Mapping[str, Any]], after: Mapping[str, Any] | None = None) -> None:
-        """A list: ``{"items": [...], ...after}``, written as it comes, or one line for each item."""
+        """Stream a list as ``{"items": [...], ...after}``, or as one line per item in ``jsonl`` mode."""
         if self.mode is Mode.JSONL:
             for item in items:
                 self._write(json.dumps(item, allow_nan=False) + "\n")
@@ -139,7 +137,7 @@ class Output:
         self._write(("" if first else "\n") + f"]{rest}}}\n")
 
     def table(self, head: Sequence[str], rows: Iterable[Sequence[Cell]], *, right: Sequence[str] = ()) -> None:
-        """Rows for people. Not on a terminal: one line a row, nothing cut, no colour."""
+        """Print a table. Piped output has one line per row, without truncation or colour."""
         if not self.out.is_terminal:
             self._plain([list(head), *([_flat(cell) for cell in row] for row in rows)])
             return
@@ -151,7 +149,7 @@ class Output:
         self.out.print(shown)
 
     def facts(self, pairs: Iterable[tuple[str, Cell]]) -> None:
-        """A small two-column table without a head."""
+        """Print label and value pairs in two columns."""
         if not self.out.is_terminal:
             self._plain([[name, _flat(value)] for name, value in pairs])
             return
@@ -163,18 +161,18 @@ class Output:
         self.out.print(shown)
 
     def line(self, text: Cell, style: str = "") -> None:
-        """One line of data for people."""
+        """Print one line of human-readable data."""
         if not self.out.is_terminal:
             self._write(_flat(text) + "\n")
             return
         self.out.print(text if isinstance(text, Text) else Text(safe(text), style=style), soft_wrap=False)
 
     def raw(self, text: str) -> None:
-        """Text as it is: SQL, a payload that a person asked for."""
+        """Print text without escaping or wrapping, ending it with a newline."""
         self._write(text if text.endswith("\n") or not text else text + "\n")
 
     def mark(self, word: str, shown: str | None = None) -> Text:
-        """A state with its icon and colour; the word says the same without them."""
+        """Return the name of a state with its icon and colour."""
         icon, style = _STYLES.get(word, ("·", ""))
         if not (self.out.encoding or "").lower().startswith("utf"):
             icon = "*"
@@ -193,21 +191,21 @@ class Output:
             text = text.removeprefix("\ufeff")  # only Unicode has a byte-order mark
         sys.stdout.write(text.encode(encoding, "backslashreplace").decode(encoding))
 
-    # --- everything else ----------------------------------------------------------------------------
+    # --- messages -----------------------------------------------------------------------------------
 
     def note(self, text: str) -> None:
-        """What just happened or what to do next, on stderr. Not with -q, and not beside JSON."""
+        """Print an informational message to stderr, except with ``-q`` or JSON output."""
         if self.verbosity >= 0 and self.is_table:
             self.tell(text)
 
     def tell(self, text: str) -> None:
-        """A line on stderr that is always shown."""
+        """Print a message to stderr in every mode."""
         if self._logged(logging.INFO, text):
             return
         self.err.print(Text(safe(text)), soft_wrap=not self.err.is_terminal)
 
     def warn(self, text: str) -> None:
-        """Something a person should look at, on stderr; not beside JSON, where stderr is for one error document."""
+        """Print a warning to stderr, except with JSON output, which reserves stderr for one error document."""
         if self.is_table and not self._logged(logging.WARNING, text):
             self.err.print(
                 Text("warning: ", style="bold yellow").append(safe(text), style="not bold"),
@@ -215,11 +213,11 @@ class Output:
             )
 
     def error(self, error: RedriveError) -> None:
-        """What went wrong, and what to do about it; in the JSON modes one document."""
+        """Print an error and its hint to stderr, as one document in the JSON modes."""
         self.failure(error.as_dict())
 
     def failure(self, shown: Mapping[str, Any]) -> None:
-        """As :meth:`error`, from its JSON shape."""
+        """Print an error that is given as a dictionary."""
         if not self.is_table:
             sys.stderr.write(json.dumps({"error": dict(shown)}) + "\n")
             return
@@ -236,7 +234,7 @@ class Output:
             )
 
     def confirm(self, question: str, *, yes: bool) -> None:
-        """Return if a person agrees. Raises :class:`NotConfirmed`, also where nobody can be asked."""
+        """Prompt for confirmation. Raise :class:`NotConfirmed` if the user declines or cannot be prompted."""
         if yes:
             return
         if not self.is_table or self.no_input or not sys.stdin.isatty() or not self.err.is_terminal:
@@ -252,11 +250,11 @@ class Output:
             raise NotConfirmed("not confirmed", param="yes", hint="nothing was changed")
 
     def progress(self, what: str) -> Progress:
-        """Shows how far a long piece of work is: a bar on a terminal, a line every ten seconds elsewhere."""
+        """Return a progress reporter: a bar on a terminal, otherwise a line every ten seconds."""
         return Progress(self, what)
 
     def set_up_logging(self) -> None:
-        """The engine's log, on stderr: warnings; with -v what it does; with -vv everything. Not beside JSON."""
+        """Send logs to stderr: warnings by default, info with -v, debug with -vv. JSON output needs -v for logs."""
         level = {-1: logging.ERROR, 0: logging.WARNING, 1: logging.INFO}.get(self.verbosity, logging.DEBUG)
         if not self.is_table and self.verbosity < 1:
             level = logging.CRITICAL
@@ -267,7 +265,7 @@ class Output:
         log.propagate = False
 
     def log_as(self, form: str) -> None:
-        """Write the log, and what else goes to stderr, as ``text``, or as ``json``, an object a line."""
+        """Set the format of logs and other stderr messages: ``text``, or ``json`` for one object per line."""
         if form == "json":
             self._json = JsonFormatter()
             self.set_up_logging()
@@ -280,7 +278,7 @@ class Output:
         return handler
 
     def _logged(self, level: int, text: str) -> bool:
-        """Whether stderr is a log of JSON lines; then it has this one."""
+        """Write the message as a JSON log record if that format is enabled, and return whether it is."""
         if self._json is not None:
             record = logging.LogRecord("redrive.cli", level, "", 0, text, None, None)
             sys.stderr.write(self._json.format(record) + "\n")
@@ -288,7 +286,7 @@ class Output:
 
     @contextlib.contextmanager
     def attempts_told(self) -> Iterator[None]:
-        """Meanwhile show the attempts that did not simply succeed without -v, too; not with -q or beside JSON."""
+        """Log unsuccessful attempts inside the block even without ``-v``, except with ``-q`` or JSON output."""
         if self.verbosity != 0 or not self.is_table:
             yield
             return
@@ -307,7 +305,7 @@ class Output:
 
 
 class Progress:
-    """Call it with (done, total); ``total`` 0 means unknown. Use as a context manager."""
+    """A context manager that reports progress when called with (done, total). A total of 0 means unknown."""
 
     EVERY_S: Final = 10.0
 
@@ -343,12 +341,12 @@ class Progress:
 
 
 def _flat(cell: Cell) -> str:
-    """A cell as one line."""
+    """Convert a cell to one escaped line."""
     text = cell.plain if isinstance(cell, Text) else str(cell)
     return safe(text.replace("\n", " ")) if "\n" in text else safe(text)
 
 
 def paged(pages: Iterator[Sequence[Any]]) -> Iterator[Any]:
-    """The items of pages, one after the other."""
+    """Yield the items of each page in order."""
     for page in pages:
         yield from page

@@ -1,4 +1,4 @@
-"""The command line at a ledger's API, where the ledger's URL is that of a server."""
+"""Runs commands over the REST API when the ledger URL is an HTTP URL."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class RemoteApp(Client):
-    """What commands ask of an application, as far as the API has it. The server has the handlers."""
+    """An API client that stands in for the application. It has no handlers, which live on the server."""
 
     def __init__(self, settings: Settings) -> None:
         token = os.environ.get("REDRIVE_TOKEN", "").strip()

@@ -1,4 +1,4 @@
-"""One run of one command: its settings, the application it works on, and how it ends."""
+"""The state of one command invocation: its settings, application and output."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _ADDRESSES: Final = ("allowed_private", "allowed_ports", "allow_http")
 
 
 class Session:
-    """What a command is given. ``flags`` are the settings named on the command line; None is unset."""
+    """The context passed to every command. ``flags`` holds the command-line settings, with None for unset."""
 
     def __init__(
         self,
@@ -43,7 +43,7 @@ class Session:
         self.profile = profile
         self.out = Output(mode, verbosity=verbosity, no_input=no_input)
         self.status = 0
-        """What the command exits with when its reader hangs up early."""
+        """Exit code to use if the reader closes the output pipe early."""
         self._settings: Settings | None = None
         self._app: Redrive | None = None
         self._far: RemoteApp | None = None
@@ -51,27 +51,27 @@ class Session:
 
     @property
     def settings(self) -> Settings:
-        """The settings of every layer."""
+        """The settings merged from flags, environment variables, the configuration file and defaults."""
         if self._settings is None:
             self._settings = load(self.flags, config=self.config, profile=self.profile)
         return self._settings
 
     @property
     def tenant(self) -> str:
-        """The tenant that commands mean where none is given."""
+        """The tenant that the command acts on."""
         return self.settings.tenant
 
     @property
     def actor(self) -> Actor:
-        """Who is on record for what this command decides. Whoever can open the ledger may do everything."""
+        """The actor to record in the audit log. Anyone with direct database access is an admin."""
         return Actor(self.settings.actor, Role.ADMIN, "cli")
 
     def app(self, *, handlers: bool = False) -> Redrive:
-        """The application to work on.
+        """Return the application, creating it on first use.
 
-        The configured one is imported where its handlers are needed, and where it, not the settings, says which
-        ledger, environment and addresses are meant. A ledger or environment that both name and that differ is an
-        error: neither is quietly preferred.
+        The configured application is imported only if ``handlers`` is true or the settings leave the ledger,
+        environment or address policy unset. Raises :class:`ConfigError` if the application and the settings name
+        different ledgers or environments.
         """
         if self._app is not None:
             return self._app
@@ -80,7 +80,7 @@ class Session:
             from redrive.cli.remote import RemoteApp
 
             self._far = RemoteApp(settings)
-            self._app = cast("Redrive", self._far)  # what it has not is said by the command that wants it
+            self._app = cast("Redrive", self._far)  # Using a missing attribute is reported as a configuration error.
             return self._app
         from redrive.app import Redrive
 
@@ -125,18 +125,18 @@ class Session:
 
     @property
     def operations(self) -> Operations:
-        """The operator's use-cases on the ledger."""
+        """The operator API of the ledger."""
         return self.app().operations
 
     @property
     def far(self) -> RemoteApp | None:
-        """The same application, where the ledger is behind a server's API; None: it is opened here."""
+        """The remote application if the ledger URL points to an API server, otherwise None."""
         self.app()
         return self._far
 
     @property
     def insight(self) -> Insight:
-        """Why nothing happens, and what the fleet did lately."""
+        """Queries for the causes of blocked work and for worker statistics."""
         if self.far is not None:
             return cast("Insight", self.far.insight)
         from redrive.insight.why import Insight
@@ -145,7 +145,7 @@ class Session:
 
     @property
     def history(self) -> History:
-        """Everything that happened to an event, a destination or a redrive."""
+        """Queries for the timelines of events, destinations and replays."""
         if self.far is not None:
             return cast("History", self.far.history)
         from redrive.operations.history import History
@@ -153,7 +153,7 @@ class Session:
         return History(self.app().ledger)
 
     def examine(self) -> Diagnosis:
-        """What never ends on the ledger."""
+        """Search the ledger for endless retry loops."""
         if self.far is not None:
             return self.far.examine()
         from redrive.doctor.ledger import examine_ledger
@@ -162,11 +162,11 @@ class Session:
 
     @property
     def drain_s(self) -> float:
-        """How long a drain is, as far as that is known yet."""
+        """The shutdown grace period in seconds, taken from the application once that is loaded."""
         return self.settings.drain if self._app is None else self._app.worker_settings.drain_s
 
     def now(self) -> int:
-        """Ledger time, in microseconds."""
+        """Return the current ledger time in microseconds."""
         return self.app().ledger.estimate()
 
     def close(self) -> None:
@@ -208,7 +208,7 @@ class Session:
 
 
 def _agreed(settings: Settings, app: Redrive) -> Settings:
-    """The settings, with the application's own ledger and environment where no layer names one."""
+    """Fill in an unset ledger or environment from the application. Raise :class:`ConfigError` if they conflict."""
     from redrive.ledger import opening
 
     name = f"app {settings.app}"

@@ -1,8 +1,8 @@
-"""A child of a process that is no ``redrive`` command: it attempts alone what may have killed that process.
+"""The isolated child process of an embedded worker, which runs jobs suspected of crashing that worker.
 
-``python -m redrive.cli.solo FD``. The descriptor is joined to the parent, which says over it where the application is
-and with which ledger and settings it works: none of that is to be read in a list of processes. No configuration is
-read. The descriptor ends with the parent, and this process after it.
+Started as ``python -m redrive.cli.solo FD``. The parent sends the application's location, the ledger URL and the
+settings over the descriptor, which keeps them out of the process list. No configuration file is read. The child stops
+when the parent exits and the descriptor closes.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from redrive.runtime.supervisor import stop_with_parent
 from redrive.worker.settings import WorkerSettings
 
 _SCRIPT: Final = "__redrive_main__"
-"""What a script is called here: not ``__main__``, and nothing else's name."""
+"""Module name for the parent's script. It must not be ``__main__`` or collide with a real module."""
 
 
 def main(fd: int) -> int:
-    """Returns the status to exit with: 2 where this process cannot do what its parent can."""
+    """Run the child and return its exit code, which is 2 if it cannot run the parent's application."""
     hello = _hello(fd)
     if hello is None:
         return 0
@@ -46,7 +46,7 @@ def main(fd: int) -> int:
 
 
 def _hello(fd: int) -> dict[str, Any] | None:
-    """What the parent says first, a line of JSON; None: it is gone."""
+    """Read the parent's startup message, one line of JSON. Return None if the parent has exited."""
     said = b""
     while not said.endswith(b"\n"):
         if not (more := os.read(fd, 65536)):
@@ -57,7 +57,7 @@ def _hello(fd: int) -> dict[str, Any] | None:
 
 
 def _application(hello: dict[str, Any]) -> Any:
-    """The parent's application, with the parent's ledger. Raises :class:`ConfigError` if it can do less here."""
+    """Load the parent's application with the parent's ledger. Raise :class:`ConfigError` if a handler is missing."""
     from redrive.app import Redrive
 
     sys.path[:] = hello["path"]
@@ -81,7 +81,7 @@ def _application(hello: dict[str, Any]) -> Any:
 
 
 def _imported(module: str | None, file: str | None) -> ModuleType | None:
-    """A module by its name, or the parent's script by its file, once."""
+    """Import a module by name, or the parent's script by path, at most once."""
     if module is not None:
         return importlib.import_module(module)
     if file is None or _SCRIPT in sys.modules:

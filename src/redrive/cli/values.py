@@ -1,4 +1,4 @@
-"""Reading what people type: payloads, instants, lengths of time; and completing names."""
+"""Parsing of payload, file and duration arguments, and shell completion of names."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ _SMALLER: Final = "raise max_payload, or send a reference to the data"
 
 
 def read_file(name: str, param: str, limit: int | None = None) -> bytes:
-    """What a file holds, or stdin for ``-``: ``limit`` bytes and one at most, so that a caller sees that there is more.
+    """Read a file, or stdin for ``-``.
 
-    Raises :class:`InvalidInput`, which names the file.
+    Reads at most ``limit + 1`` bytes, so that the caller can detect oversized input. Raises :class:`InvalidInput` if
+    the file cannot be read.
     """
     size = -1 if limit is None else limit + 1
     try:
@@ -41,14 +42,14 @@ def read_file(name: str, param: str, limit: int | None = None) -> bytes:
 
 
 def read_payload(text: str, limit: int, param: str = "payload", hint: str | None = _SMALLER) -> bytes:
-    """``-`` is stdin, ``@PATH`` a file, anything else the payload itself; the bytes, as they are.
+    """Return the unmodified bytes of a payload argument: ``-`` for stdin, ``@PATH`` for a file, or literal text.
 
-    Never reads more than ``limit`` bytes and one; ``hint`` is for those who give more.
+    Raises :class:`PayloadTooLarge` with ``hint`` as soon as the input exceeds ``limit`` bytes.
     """
     if text == "-" or text.startswith("@"):
         body = read_file(text.removeprefix("@"), param, limit)
     else:
-        # An argument that is not UTF-8 comes as surrogates: the bytes go back, and the JSON check refuses them.
+        # Python decodes invalid UTF-8 arguments to surrogates. Restore the bytes for JSON validation to reject.
         try:
             body = text.encode("utf-8", "surrogateescape")
         except UnicodeEncodeError:
@@ -59,8 +60,9 @@ def read_payload(text: str, limit: int, param: str = "payload", hint: str | None
 
 
 def read_event(text: str, limit: int, content_type: str) -> bytes:
-    """As :func:`read_payload`, for an event of this content type: JSON on the wire is UTF-8 without a byte-order mark
-    (RFC 8259, 8.1), however it was saved, and anything else is sent as it is.
+    """Read an event's payload like :func:`read_payload`.
+
+    JSON is converted to UTF-8 without a byte-order mark (RFC 8259, 8.1). Other content types are left unchanged.
     """
     from redrive.webhooks.publish import is_json_type  # slow to load, and few commands need it
 
@@ -69,22 +71,22 @@ def read_event(text: str, limit: int, content_type: str) -> bytes:
 
 
 def looks_like_json(body: bytes) -> bool:
-    """True if a body that is not JSON was meant to be: it begins as JSON does, or is a word that some writers emit."""
+    """Guess whether an invalid body was meant as JSON: it is blank, starts like JSON or is a literal such as NaN."""
     return not body.strip() or _JSON.match(body) is not None
 
 
 def read_seconds(text: str, param: str) -> float:
-    """A length of time, in seconds."""
+    """Parse a duration and return it in seconds."""
     return timedelta(microseconds=duration_us(text, param)).total_seconds()
 
 
 def complete_destination(incomplete: str) -> list[str]:
-    """Names of destinations on the ledger that the settings name; none where it cannot be read."""
+    """Complete a destination name. Returns an empty list if the configured ledger cannot be read."""
     return [name for name in _names("destinations") if name.startswith(incomplete)]
 
 
 def complete_handler(incomplete: str) -> list[str]:
-    """Names of the configured application's handlers."""
+    """Complete a handler name from the configured application."""
     return [name for name in _names("handlers") if name.startswith(incomplete)]
 
 
@@ -97,6 +99,6 @@ def _names(what: str) -> list[str]:
             return sorted(session.app(handlers=True).job_handlers)
         return sorted({found.name for found in session.app().destinations.list()})
     except Exception:
-        return []  # a shell that is waiting for a completion has no use for an error
+        return []  # Shell completion cannot display errors.
     finally:
         session.close()

@@ -1,4 +1,4 @@
-"""``audit``: who changed what, and the proof that nobody has changed that record."""
+"""``audit``: list, export and verify the audit log."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ Kept = Annotated[
 ]
 
 _CHECKPOINT: Final = re.compile(r"\s*redrive-audit-\d+\s")
-"""How the text of a checkpoint begins; a file may be called ``redrive-audit-1.txt``."""
+"""Matches the start of a checkpoint, but not a file name such as ``redrive-audit-1.txt``."""
 
 
 def _filter(session: Session, options: dict[str, Any]) -> AuditFilter:
@@ -58,7 +58,10 @@ def _filter(session: Session, options: dict[str, Any]) -> AuditFilter:
 def list_(
     session: Session, options: dict[str, Any], after: After = None, limit: Limit = 50, every: All = False
 ) -> int | None:
-    """List what was changed, newest first: by whom, from what to what, why, and from where."""
+    """List audit log entries, newest first.
+
+    Example: redrive audit list --action gate.paused --since 7d
+    """
     audit, filters = session.app().audit, _filter(session, options)
     found = pages(lambda cursor, count: audit.list(filters, after=cursor, limit=count), after, limit, every=every)
     if session.out.is_table:
@@ -87,9 +90,9 @@ def _table(session: Session, items: list[Change]) -> None:
 
 
 def export(session: Session, options: dict[str, Any], csv: Csv = False) -> int | None:
-    """Write entries to stdout as they are stored, oldest first: JSON lines, or CSV.
+    """Write audit log entries to stdout as JSON Lines or CSV, oldest first.
 
-    In CSV a cell that a spreadsheet would take for a formula has a ' before it.
+    In CSV, a cell that a spreadsheet would treat as a formula is prefixed with an apostrophe.
     """
     from redrive.operations.audit import csv_lines
 
@@ -109,9 +112,10 @@ def export(session: Session, options: dict[str, Any], csv: Csv = False) -> int |
 
 
 def verify(session: Session, checkpoint: Kept = None) -> int | None:
-    """Walk the chain of entries, and say the first that was edited, removed, moved or put in. Exits 1 if there is one.
+    """Check the audit log's hash chain for tampering.
 
-    Only with a checkpoint from before is it seen that entries were cut off at the end, or that all were written anew.
+    Reports the first entry that was edited, deleted, moved or inserted, and exits with 1 if there is one. Detecting a
+    truncated or completely rewritten log requires an earlier --checkpoint.
     """
     audit = session.app().audit
     kept = "\n".join(map(_read, checkpoint)) if checkpoint else ()
@@ -136,7 +140,7 @@ def verify(session: Session, checkpoint: Kept = None) -> int | None:
 
 
 def _read(given: str) -> str:
-    """A checkpoint as text, from stdin, or from a file."""
+    """Read checkpoints from literal text, stdin or a file."""
     if _CHECKPOINT.match(given):
         return given
     try:
@@ -146,7 +150,10 @@ def _read(given: str) -> str:
 
 
 def checkpoint(session: Session) -> int | None:
-    """Print where the chain ends now, as one line. Keep it where nobody who can write to the ledger can."""
+    """Print a one-line checkpoint of the audit log for later verification.
+
+    Store it where users with write access to the ledger cannot change it.
+    """
     made = session.app().audit.checkpoint()
     if session.out.is_table:
         session.out.raw(str(made))

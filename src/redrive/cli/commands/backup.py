@@ -1,4 +1,4 @@
-"""``backup``: a copy of a SQLite ledger."""
+"""``backup``: copy a SQLite ledger."""
 
 from __future__ import annotations
 
@@ -19,10 +19,14 @@ def register(app: typer.Typer) -> None:
 
 
 def backup(session: Session, file: File) -> int | None:
-    """Copy a SQLite ledger to a file, while workers run. cp would miss what is not in the file yet.
+    """Back up a SQLite ledger, even while workers run.
 
-    A restored copy sends again what went out after it was made: docs/deploy.md says how to restore one. For a ledger on
-    PostgreSQL use pg_dump.
+    Unlike cp, this includes changes that are still in the write-ahead log. For PostgreSQL, use pg_dump.
+
+    Restoring a backup repeats the deliveries that were completed after it was made, so follow the restore procedure in
+    the manual.
+
+    Example: redrive backup ledger-backup.db
     """
     from redrive.ledger import opening
 

@@ -1,4 +1,4 @@
-"""``dead``: dead letters, one by one and counted."""
+"""``dead``: list, show and count dead letters."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ FILTERS: Mapping[str, Any] = {
 
 
 def dead_filter(session: Session, options: Mapping[str, Any], deliveries: Sequence[str] | None = None) -> DeadFilter:
-    """The filter that options describe, among ``deliveries`` if some are named."""
+    """Build a dead letter filter from the options, restricted to ``deliveries`` if given."""
     from redrive.ledger.queries.search import DeadFilter
 
     cause = options["cause"]
@@ -62,7 +62,10 @@ def list_(
     limit: Limit = 50,
     every: All = False,
 ) -> int | None:
-    """List open dead letters, newest first."""
+    """List open dead letters, newest first.
+
+    Example: redrive dead list --destination orders --since 3h
+    """
     operations = session.operations
     filters = dead_filter(session, options, deliveries)
     names = operations.destination_names()
@@ -90,7 +93,7 @@ def _table(session: Session, items: list[DeadLetterView], names: Mapping[str, st
             rows.append((what, why, item.effect.replace("_", " "), str(item.attempts), stamp))
         out.table(("DELIVERY", "WHY", "EFFECT", "TRIES", "DIED"), rows, right=("TRIES",))
         return
-    # Scripts count columns: what is new stands at the end.
+    # Scripts read columns by position, so add new ones at the end.
     head = (
         "DELIVERY",
         "GEN",
@@ -132,7 +135,7 @@ def _table(session: Session, items: list[DeadLetterView], names: Mapping[str, st
 
 
 def show(session: Session, delivery: Id) -> int | None:
-    """Show why a delivery is dead, with its whole history."""
+    """Show why a delivery was dead-lettered, with its full history."""
     return timeline(session, delivery)
 
 

@@ -1,4 +1,4 @@
-"""``dead discard`` and ``dead correct``: dead letters that are not to come back as they are."""
+"""``dead discard`` and ``dead correct``: close dead letters without replaying them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from redrive.domain.payload import parse_json_bytes
 
 
 class Resolved(enum.StrEnum):
-    """How a dead letter was settled outside redrive."""
+    """How a dead letter was resolved outside redrive."""
 
     APPLIED = "applied"
 
@@ -37,7 +37,10 @@ def discard(
     resolved: Settled = None,
     yes: Yes = False,
 ) -> int | None:
-    """Close dead letters for good: nothing brings their deliveries back. Their evidence stays."""
+    """Close dead letters permanently, so that they cannot be replayed. Their history is kept.
+
+    Example: redrive dead discard --destination staging --reason 'test data'
+    """
     check_reason(reason)
     chosen = selection(
         session,
@@ -65,9 +68,10 @@ def correct(
         bool, typer.Option("--doubts-settled", help="Somebody has checked that no attempt took effect")
     ] = False,
 ) -> int | None:
-    """Do a dead delivery's work with another payload, and close its dead letter.
+    """Resubmit a dead letter with a corrected payload.
 
-    It is new work with a new ID. An event goes to the dead delivery's destination alone.
+    Creates a delivery with a new ID and closes the dead letter. A corrected event is sent only to the original
+    delivery's destination.
     """
     check_reason(reason)
     app = session.app()

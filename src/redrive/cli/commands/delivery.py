@@ -1,4 +1,4 @@
-"""``delivery``: find deliveries, read one's whole history, hold, release or cancel one."""
+"""``delivery``: list, inspect, hold, release and cancel deliveries."""
 
 from __future__ import annotations
 
@@ -40,7 +40,10 @@ Id = Annotated[str, typer.Argument(help="dlv_...", metavar="ID")]
 def list_(
     session: Session, options: dict[str, Any], after: After = None, limit: Limit = 50, every: All = False
 ) -> int | None:
-    """List deliveries, newest first. With --all -o jsonl it streams every one."""
+    """List deliveries, newest first. Use --all -o jsonl to stream all of them.
+
+    Example: redrive delivery list --state waiting --destination orders
+    """
     operations = session.operations
     filters = delivery_filter(session, options)
     names, board = operations.destination_names(), operations.pausing.board()
@@ -61,7 +64,7 @@ def list_(
 
 
 def _marked(items: Iterable[dict[str, Any]], board: Board) -> Iterator[dict[str, Any]]:
-    """Each delivery's JSON, and whether a pause stands over it while it waits."""
+    """Add ``paused`` to each delivery's JSON: true if it is waiting and a pause applies to it."""
     for item in items:
         over = board.over(item["handler"], item["destination"], item["tenant"])
         yield {**item, "paused": item["disposition"] == "waiting" and bool(over)}
@@ -80,7 +83,7 @@ def _table(session: Session, items: list[DeliveryView], names: Mapping[str, str]
             rows.append((what, state, f"{item.attempt}/{item.max_attempts}", stamp))
         out.table(("DELIVERY", "STATE", "TRIES", "WHEN"), rows)
         return
-    # Scripts count columns: what is new stands at the end.
+    # Scripts read columns by position, so add new ones at the end.
     head = ("DELIVERY", "STATE", "TRIES", "LAST", "WHAT", "TO", "TENANT", "SCOPE", "WHEN", "UTC", "EFFECT", "ERROR")
     out.table(
         head,
@@ -105,7 +108,7 @@ def _table(session: Session, items: list[DeliveryView], names: Mapping[str, str]
 
 
 def _last(view: DeliveryView) -> str:
-    """How its last attempt ended, and of what is dead whether that may have taken effect all the same."""
+    """Describe the last outcome, noting if a dead-lettered delivery may have taken effect."""
     doubt = ", effect in doubt" if view.disposition == "dead" and view.effect == Verdict.IN_DOUBT else ""
     return f"{last(view)}{doubt}" if view.last_category else ""
 
@@ -135,7 +138,7 @@ def _route(view: DeliveryView, names: Mapping[str, str]) -> str:
 
 
 def _moment(view: DeliveryView) -> tuple[str, int]:
-    """The instant that matters in a list: when it is due, when it began, or when it was accepted."""
+    """Return the label and time to list for a delivery: due, started or accepted, depending on its state."""
     if view.disposition == "waiting":
         return "due", view.available_at
     if view.disposition == "leased" and view.started_at is not None:
@@ -144,12 +147,12 @@ def _moment(view: DeliveryView) -> tuple[str, int]:
 
 
 def known(session: Session, delivery: str) -> Known:
-    """Everything an explanation of one delivery needs."""
+    """Load the data needed to explain a delivery."""
     operations = session.operations
     view = operations.show(delivery)
     served = None
     if view.disposition == "waiting":
-        with contextlib.suppress(Forbidden):  # over the API not everybody may look at the whole fleet
+        with contextlib.suppress(Forbidden):  # An API token may lack access to the status of all workers.
             missing = {(item.handler, item.envelope_version) for item in operations.status().unclaimed}
             served = (view.handler, view.envelope_version) not in missing
     return Known(
@@ -172,7 +175,7 @@ def show(
         bool, typer.Option("--payload", help="Print its payload, byte for byte, and nothing else")
     ] = False,
 ) -> int | None:
-    """Show one delivery as it stands."""
+    """Show a delivery's current state."""
     if payload:
         _payload(session, delivery)
         return 0
@@ -221,7 +224,7 @@ def _payload(session: Session, delivery: str) -> None:
 
 
 def timeline(session: Session, delivery: Id) -> int | None:
-    """Say why a delivery stands where it stands and what happens next, then everything that happened to it."""
+    """Show a delivery's state, next step and full history."""
     facts = known(session, delivery)
     out = session.out
     if not out.is_table:
@@ -239,7 +242,10 @@ def timeline(session: Session, delivery: Id) -> int | None:
 
 
 def cancel(session: Session, delivery: Id, reason: Reason, yes: Yes = False) -> int | None:
-    """Cancel a delivery. One that is being attempted is cancelled when that ends, unless it delivers."""
+    """Cancel a delivery permanently.
+
+    A running attempt is allowed to finish. If it succeeds, the delivery is not cancelled.
+    """
     operations = session.operations
     check_reason(reason)
     view = operations.show(delivery)
@@ -262,9 +268,9 @@ def hold(
         str, typer.Option("--wait", help="How long to wait for the end of an attempt that is running", metavar="TIME")
     ] = "0s",
 ) -> int | None:
-    """Hold one delivery: nothing starts it until it is released, and everything beside it goes on.
+    """Hold one delivery, so that it is not attempted until you release it.
 
-    Its age runs on: one whose age ends while it is held becomes a dead letter as any other.
+    A held delivery is still dead-lettered when it reaches its maximum age.
     """
     check_reason(reason)
     operations = session.operations
@@ -279,7 +285,7 @@ def hold(
 
 
 def release(session: Session, delivery: Id, reason: Reason) -> int | None:
-    """Release a delivery that an operator holds."""
+    """Remove an operator's hold from a delivery."""
     check_reason(reason)
     operations = session.operations
     free = operations.pausing.release(delivery, reason=reason, actor=session.actor)

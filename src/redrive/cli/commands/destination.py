@@ -1,4 +1,4 @@
-"""``destination``: who receives webhooks, and how."""
+"""``destination``: manage webhook destinations."""
 
 from __future__ import annotations
 
@@ -43,7 +43,12 @@ def add(
     url: Annotated[str, typer.Argument(help="Where requests go", metavar="URL")],
     reason: WhyNot = None,
 ) -> int | None:
-    """Register a destination. Secrets are references: a secret itself is refused, and never printed."""
+    """Register a webhook destination.
+
+    Pass secrets as references (env:NAME or file:/path). A literal secret is rejected and never printed.
+
+    Example: redrive destination add orders https://example.com/hooks --generate-secret orders.secret
+    """
     app = session.app()
     settings = described(DestinationSettings(url), options)
     check_address(session, settings)
@@ -70,9 +75,12 @@ def change(
     ] = None,
     reason: WhyNot = None,
 ) -> int | None:
-    """Change a destination's settings: what is not mentioned stays. Lists are replaced as a whole.
+    """Change a destination's settings.
 
-    Deliveries that exist keep the budget and policy that they were accepted under.
+    Omitted options keep their current values, and a repeatable option replaces the whole list. Existing deliveries keep
+    their original retry policy.
+
+    Example: redrive destination change orders --max-attempts 10 --total-timeout 20s
     """
     registry = session.app().destinations
     current = registry.get(name, tenant=session.tenant)
@@ -129,7 +137,7 @@ def list_(
 
 
 def show(session: Session, name: Name) -> int | None:
-    """Show one destination. The URL's path is not shown: it may hold a token."""
+    """Show a destination's settings. The URL path is hidden because it may contain a token."""
     found = session.app().destinations.get(name, tenant=session.tenant)
     if not session.out.is_table:
         pauses = [pause.as_dict() for pause in _paused(session, found)]
@@ -182,7 +190,7 @@ def show(session: Session, name: Name) -> int | None:
 
 
 def _closed(session: Session, found: Destination) -> list[str]:
-    """Why nothing goes there now, for a block or a breaker of its own or of its credential scope."""
+    """Describe the blocks and open circuit breakers on a destination or its credential scope."""
     own = (
         Gate(GateKind.DESTINATION, found.destination_id),
         Gate(GateKind.CREDENTIAL, found.settings.credential_scope or ""),
@@ -196,10 +204,12 @@ def _paused(session: Session, found: Destination) -> list[PauseView]:
 
 
 def probe(session: Session, name: Name, reason: WhyNot = None) -> int | None:
-    """Send one signed event of type redrive.test to a destination now, without a delivery on the ledger.
+    """Send a test event of type redrive.test to a destination.
 
-    Exits 1 if it was not delivered. Nothing is retried or disabled; redrive audit list shows who sent it and what came
-    of it.
+    Exits with 1 if the event is not delivered. The test creates no delivery, is not retried and never disables the
+    destination. Its result is recorded in the audit log.
+
+    Example: redrive destination test orders
     """
     registry = session.app().destinations
     found = registry.get(name, tenant=session.tenant)
@@ -228,7 +238,7 @@ def _verdict(name: str, tried: Tried) -> str:
 
 
 def enable(session: Session, name: Name, reason: WhyNot = None) -> int | None:
-    """Enable a destination, and release what was held for it."""
+    """Enable a destination and release its held deliveries."""
     registry = session.app().destinations
     found = registry.get(name, tenant=session.tenant)
     with session.out.progress("releasing") as progress:
@@ -243,7 +253,10 @@ def enable(session: Session, name: Name, reason: WhyNot = None) -> int | None:
 
 
 def disable(session: Session, name: Name, reason: Reason, yes: Yes = False) -> int | None:
-    """Disable a destination: what waits for it is held, keeps its age deadline and costs no attempt."""
+    """Disable a destination and hold its pending deliveries.
+
+    Held deliveries use no attempts, but still expire at their maximum age.
+    """
     registry = session.app().destinations
     found = registry.get(name, tenant=session.tenant)
     check_reason(reason)
@@ -270,7 +283,12 @@ def rotate_secret(
     overlap: Annotated[str, typer.Option("--overlap", help="How long the old ones sign too", metavar="TIME")] = "24h",
     reason: WhyNot = None,
 ) -> int | None:
-    """Sign with a new secret from now on, and with the old ones too until the receiver has changed over."""
+    """Rotate a destination's signing secret.
+
+    During the overlap, requests are signed with both the old and new secrets, so that the receiver has time to switch.
+
+    Example: redrive destination rotate-secret orders --secret env:ORDERS_SECRET_2
+    """
     if (secret is None) is (generate is None):
         raise InvalidInput("give one of --secret and --generate-secret", param="secret")
     registry = session.app().destinations

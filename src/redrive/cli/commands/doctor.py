@@ -1,4 +1,4 @@
-"""``doctor``: find what never ends in a queue's log."""
+"""``doctor``: find endless retry loops in the ledger or in another queue's log."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from redrive.doctor.queues import Reader
 
 _TOLD: Final = 20
-"""So many suspects are shown; -o json has all."""
+"""Maximum number of findings in text output. JSON output has all of them."""
 Log = Annotated[
     str | None,
     typer.Option("--from", help="Another queue's log: CSV, JSON or JSON Lines; - is stdin", metavar="FILE"),
@@ -50,10 +50,12 @@ def register(app: typer.Typer) -> None:
 def doctor(
     session: Session, log: Log = None, queue: Whose = None, column: Columns = None, day_first: DayFirst = None
 ) -> int | None:
-    """Find work that never ends, on the ledger or in another queue's log: what gives it new attempts, and what to do.
+    """Find endless retry loops and suggest fixes.
 
-    On the ledger it looks at the newest 10,000 deliveries. A log may be of BullMQ, Celery, Sidekiq, SQS, or any with an
-    ID and a time in each entry. Nothing is changed. It exits with 5 if it finds something.
+    Analyses the ledger's newest 10,000 deliveries. With --from, analyses a log from BullMQ, Celery, Sidekiq or SQS, or
+    any log with an ID and a time in each entry. Changes nothing. Exits with 5 if it finds a problem.
+
+    Example: redrive doctor --from celery-events.jsonl
     """
     if log is None:
         if queue or column or day_first is not None:

@@ -1,4 +1,4 @@
-"""``enqueue`` and ``publish``: work enters here, and is durable when the command returns."""
+"""``enqueue`` and ``publish``: submit jobs and events, which are durable once the command returns."""
 
 from __future__ import annotations
 
@@ -62,10 +62,12 @@ def enqueue(
         bool, typer.Option("--default-policy", help="Retry as the default of jobs says, not as the handler does")
     ] = False,
 ) -> int | None:
-    """Enqueue one job for a handler.
+    """Enqueue a job.
 
-    The same key with the same payload is the same work: the first delivery is returned. The same key with another
-    payload is refused. How it is retried is the handler's own policy, with what is given here over it.
+    Repeating a key with the same payload returns the original delivery. Repeating it with a different payload is an
+    error. The job uses its handler's retry policy, overridden by any retry options that you pass.
+
+    Example: redrive enqueue send_receipt '{"order": 42}' --key order-42 --app shop.tasks:app
     """
     given = [bool(key), key_json is not None, unique]
     if sum(given) != 1:
@@ -124,8 +126,9 @@ def enqueue(
 
 
 def _ceilings(session: Session, deliveries: Sequence[str]) -> list[str] | None:
-    """The ceilings that deliveries were accepted over. None: the ledger does not say, to a role that may only produce
-    for example. They are accepted all the same.
+    """Return the scopes whose queue depth limit these accepted deliveries exceeded.
+
+    Returns None if the lookup fails, for example with a producer-only role. The deliveries are still accepted.
     """
     try:
         return session.operations.flagged(deliveries)
@@ -134,7 +137,7 @@ def _ceilings(session: Session, deliveries: Sequence[str]) -> list[str] | None:
 
 
 def _over(gates: list[str] | None) -> str:
-    """`` over the ceiling of tenant acme``."""
+    """Format a suffix that names the exceeded queue depth limits, if any."""
     return f" over the ceiling of {' and '.join(gates)}" if gates else ""
 
 
@@ -154,11 +157,11 @@ def _key_of(text: str, param: str) -> Any:
 
 
 def _refuse_look_alike(session: Session, key: Any, param: str, identities: Callable[[Any], bytes]) -> None:
-    """What was typed is text. Where an application has used the number that reads the same, it would be other work."""
+    """Reject a string key that looks like a stored key of another type, since it would not be deduplicated."""
     try:
         found = session.operations.look_alike(key, identities, event=param == "event_id")
     except RedriveError:
-        return  # a ledger that cannot be read, or a role that may only produce: accepting says what is wrong
+        return  # The ledger is unreadable or the role is producer-only. Submitting reports any real problem.
     if found is None:
         return
     flag = f"--{param.replace('_', '-')}"
@@ -172,8 +175,9 @@ def _refuse_look_alike(session: Session, key: Any, param: str, identities: Calla
 
 
 def _as_published(session: Session, key: Any, body: bytes, content_type: str) -> bytes:
-    """The bytes that were published under this ID before, where they are the same JSON: other spaces or another order
-    of keys, from another editor or a program, make no other event.
+    """Return the bytes already published under this event ID if they are equivalent JSON, otherwise ``body``.
+
+    This keeps differences in whitespace or key order from causing a conflict.
     """
     from redrive.webhooks.publish import is_json_type
 
@@ -183,7 +187,7 @@ def _as_published(session: Session, key: Any, body: bytes, content_type: str) ->
             known, given = (canonical_json(parse_json_bytes(one)) for one in (before[1], body))
             return before[1] if known == given else body
     except RedriveError:
-        pass  # what is wrong with the payload or the ledger is said when it is published
+        pass  # Publishing reports any problem with the payload or the ledger.
     return body
 
 
@@ -208,9 +212,12 @@ def publish(
     scope: Scope = None,
     content_type: Annotated[str, typer.Option("--content-type", help="What the payload is")] = "application/json",
 ) -> int | None:
-    """Publish an event: one delivery for each of the tenant's destinations that subscribes to its type.
+    """Publish an event to subscribed webhook destinations.
 
-    Publishing the same event ID again returns the first publication; which destinations it goes to was settled then.
+    Creates one delivery for each of the tenant's destinations that subscribes to the event type. Repeating an event ID
+    returns the original deliveries, even if subscriptions have changed.
+
+    Example: redrive publish order.paid '{"order": 42}' --event-id order-42
     """
     if sum((event_id is not None, event_id_json is not None, unique)) != 1:
         raise InvalidInput(
@@ -251,7 +258,7 @@ def publish(
         accepted = f", accepted{_over(over)}" if over else ""
         session.out.line(f"{done.event_id} published: {plural(len(done.deliveries), 'delivery')}{accepted}")
     else:
-        # A repeat is counted for each of its deliveries: one event to three destinations is three.
+        # Duplicates are counted per delivery, so an event with three destinations counts three times.
         again = f" ({plural(len(done.deliveries), 'delivery')} repeated)" if done.deliveries else ""
         session.out.line(f"{done.event_id} was published before, with the same payload; nothing was added{again}")
     for delivery in done.deliveries:

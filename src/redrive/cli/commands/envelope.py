@@ -1,4 +1,4 @@
-"""``envelope``: which payload formats live work has, and who still reads them."""
+"""``envelope``: show the payload versions in use and the workers that decode them."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ group = typer.Typer(help="Envelope versions: which ones live work has, and who d
 
 
 def list_(session: Session) -> int | None:
-    """List live deliveries by handler, envelope version and policy version, and who decodes them.
+    """Count unfinished deliveries by handler, payload (envelope) version and policy version.
 
-    A decoder may go from the application once no live delivery has its version, and no dead letter of that version is
-    to be redriven.
+    Also shows the workers that decode each version. You can remove a decoder once no unfinished delivery uses its
+    version and you will not replay dead letters of that version.
     """
     view = session.operations.envelopes()
     out = session.out
@@ -31,7 +31,7 @@ def list_(session: Session) -> int | None:
         out.note("no delivery is live, and no worker is running")
         return 0
     pauses = session.operations.pausing.board().pauses
-    paused = {pause.name for pause in pauses if pause.kind in ("all", "handler")}  # "" is everything
+    paused = {pause.name for pause in pauses if pause.kind in ("all", "handler")}  # "" is the global pause.
     head = ("HANDLER", "ENVELOPE", "POLICY", "WAITING", "LEASED", "HELD", "OLDEST", "DECODED BY")
     out.table(head, [_row(item, paused, view.now_at) for item in view.items], right=("WAITING", "LEASED", "HELD"))
     if not view.complete:
@@ -60,7 +60,7 @@ def _row(item: EnvelopeView, paused: AbstractSet[str], now: int) -> tuple[Any, .
 
 
 def _spare(view: Envelopes) -> list[str]:
-    """Decoders beside which their handler has another one: with a single one, its work has only ended."""
+    """Return unused decoders. A handler's only decoder is excluded, because that handler is merely idle."""
     decoded: dict[str, set[int]] = {}
     for item in view.items:
         if item.workers:

@@ -1,4 +1,4 @@
-"""``limit``: what may start, how fast and how much at once, changed while workers run."""
+"""``limit``: change rate, concurrency and queue depth limits while workers run."""
 
 from __future__ import annotations
 
@@ -38,15 +38,18 @@ def set_(
     ] = None,
     reason: WhyNot = None,
 ) -> int | None:
-    """Permit just this much at one gate; what is not mentioned stays. In force everywhere when it returns.
+    """Set limits globally or for a handler, destination, tenant or credential scope.
 
-    none takes one limit away, and the others stay in force meanwhile: --rate none.
+    The limits apply across all workers as soon as the command returns. Omitted options keep their values. Pass none to
+    remove one limit, as in --rate none.
 
-    Waiting for a limit costs no attempt. A rate lets at most burst + rate x time attempts start, however many workers
-    there are; a concurrency counts open leases, exactly.
+    Throttled deliveries use no attempts. In any period, at most burst + rate x period attempts start. The concurrency
+    limit is exact.
 
-    A tenant, handler or credential scope that nothing is known of gets its limit ahead of its first work, and you are
-    warned; a destination is registered first, or is what handlers call one of their own: --as-is.
+    An unknown tenant, handler or credential scope is accepted with a warning. A webhook destination must be registered
+    first. For a job destination that has not been used yet, pass --as-is.
+
+    Example: redrive limit set --destination orders --rate 100/min --concurrency 5
     """
     gate, known = gate_of(session, options, ahead=True)
     given = {"rate": rate, "burst": burst, "concurrency": concurrency, "weight": weight, "max_waiting": max_waiting}
@@ -65,9 +68,9 @@ def set_(
 
 
 def clear(session: Session, options: dict[str, Any], reason: WhyNot = None) -> int | None:
-    """Take the limits of one gate away, one alone with limit set --rate none.
+    """Remove a scope's limits, reverting to those in the configuration.
 
-    What the configuration permits there holds again.
+    To remove a single limit, set it to none, as in limit set --rate none.
     """
     limits = session.app().limits
     gate, _ = at_gate(session, options, lambda one: limits.clear(one, reason=reason, actor=session.actor))
@@ -83,7 +86,7 @@ def unblock(
     options: dict[str, Any],
     reason: Reason,
 ) -> int | None:
-    """Let a gate go that answers such as 429 Too Many Requests have blocked, and close its breaker if that is open."""
+    """Lift a block caused by responses such as 429 Too Many Requests, and close the circuit breaker."""
     limits = session.app().limits
     gate, _ = at_gate(session, options, lambda one: limits.unblock(one, reason=reason, actor=session.actor))
     if session.out.is_table:
@@ -94,7 +97,7 @@ def unblock(
 
 
 def list_(session: Session) -> int | None:
-    """List every gate with something in force: limits, blocks, pauses, breakers that are not closed."""
+    """List active limits, blocks, pauses and tripped circuit breakers."""
     found = session.app().limits.list()
     if not session.out.is_table:
         session.out.records(gates_json(session, found))
@@ -118,7 +121,7 @@ def list_(session: Session) -> int | None:
 
 
 def _value(name: str, text: str) -> Rate | int | None:
-    """What one limit is set to; None: it is taken away."""
+    """Parse the value of one limit. None removes the limit."""
     if text == "none":
         return 1 if name == "weight" else None
     if name == "rate":

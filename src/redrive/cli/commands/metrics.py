@@ -1,4 +1,4 @@
-"""``metrics``: what Prometheus reads."""
+"""``metrics``: print or serve Prometheus metrics."""
 
 from __future__ import annotations
 
@@ -24,10 +24,12 @@ def register(app: typer.Typer) -> None:
 
 
 def metrics(session: Session, listen: Listen = None) -> int | None:
-    """Print the fleet's metrics in Prometheus' text format, or serve them with --listen.
+    """Print Prometheus metrics, or serve them with --listen.
 
-    One exporter is enough for a fleet: all that it says comes from the ledger. It asks for no password, and names
-    destinations and tenants: let only Prometheus reach it.
+    Metrics come from the ledger, so one exporter covers all workers. The endpoint has no authentication and exposes
+    destination and tenant names: allow only Prometheus to reach it.
+
+    Example: redrive metrics --listen 127.0.0.1:9464
     """
     app = session.app()
     if listen is None:
@@ -36,7 +38,7 @@ def metrics(session: Session, listen: Listen = None) -> int | None:
     from redrive.insight.exporter import PATH, Exporter
 
     host, port = _address(listen)
-    app.ledger  # noqa: B018 - a ledger that cannot be opened is said at once
+    app.ledger  # noqa: B018 - open it now, to fail before serving
     try:
         server = Exporter(host, port, app.metrics)
     except OSError as exc:
@@ -53,7 +55,7 @@ def metrics(session: Session, listen: Listen = None) -> int | None:
 
 
 def _address(text: str) -> tuple[str, int]:
-    """``127.0.0.1:9464``, ``[::1]:9464``, or a port alone, which is loopback's."""
+    """Parse ``127.0.0.1:9464``, ``[::1]:9464`` or a bare port, which binds to loopback."""
     host, _, port = text.rpartition(":")
     if not port.isascii() or not port.isdigit() or int(port) > 65535:
         raise InvalidInput("listen is not HOST:PORT", param="listen", hint="for example 127.0.0.1:9464")

@@ -1,4 +1,4 @@
-"""``pause`` and ``resume``: nothing starts at a gate until somebody, or the time, lets it."""
+"""``pause`` and ``resume``: stop and restart attempts in a limit scope."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from redrive.ledger.records import Count, PauseView
 
 
 class Age(enum.StrEnum):
-    """What becomes of the ages of what waits under a pause."""
+    """Whether time spent paused counts towards a delivery's maximum age."""
 
     RUN = "run"
     STOP = "stop"
@@ -44,13 +44,15 @@ def pause(
         bool, typer.Option("--replace", help="Take the place of the pause in force; nothing starts in between")
     ] = False,
 ) -> int | None:
-    """Let nothing start at one gate: everything, a handler, a destination, a tenant or a credential scope.
+    """Pause all deliveries, or those of one scope.
 
-    In force everywhere when this returns. What is running runs to its end; waiting costs no attempt and no slot.
-    With --age stop nothing expires under the pause, and afterwards it has as much age left as it had.
+    Once the command returns, no worker starts an attempt in the scope. Running attempts finish. Paused deliveries use
+    no attempts or worker slots, but can still expire unless you pass --age stop.
 
-    A name that nothing is known by is refused: a pause there would stop nothing. --as-is places it all the same, before
-    the first work comes.
+    An unknown name is rejected, because a typo would pause nothing. Pass --as-is to pause a name that has no deliveries
+    yet.
+
+    Example: redrive pause --destination orders --for 2h --reason maintenance
     """
     check_reason(reason)
     gate, _ = gate_of(session, options)
@@ -75,10 +77,15 @@ def resume(
         bool, typer.Option("--dry-run", help="Count what waits there and may have taken effect, and resume nothing")
     ] = False,
 ) -> int | None:
-    """End the pause of one gate; another one over the same work stays. Ages that stood still are given back.
+    """Resume paused deliveries.
 
-    What waits there and may have taken effect already goes out again then. It is counted; --dry-run does only that, so
-    that you can hold it first.
+    Ends the pause on one scope. Other pauses still apply. After a pause with --age stop, deadlines are extended by the
+    time spent paused.
+
+    Deliveries that may already have taken effect are retried too. Use --dry-run to count them, so that you can hold
+    them first. Otherwise --reason is required.
+
+    Example: redrive resume --destination orders --reason 'maintenance finished'
     """
     pausing = session.operations.pausing
 
@@ -92,7 +99,7 @@ def resume(
     check_reason(reason or "")
 
     def end(one: Gate) -> tuple[PauseView, Count | None]:
-        doubted = in_doubt(one)  # before it goes out
+        doubted = in_doubt(one)  # Count before workers can start them.
         return pausing.resume(one, reason=reason or "", actor=session.actor, progress=progress), doubted
 
     with session.out.progress("giving ages back") as progress:
@@ -117,7 +124,7 @@ def _doubts_json(doubted: Count | None) -> dict[str, Any] | None:
 
 
 def _tell_doubts(session: Session, gate: Gate, doubted: Count | None, then: str) -> None:
-    """What waits behind a gate and may be done twice."""
+    """Report how many waiting deliveries in the scope could take effect twice."""
     if not session.out.is_table:
         session.out.document({"in_doubt": _doubts_json(doubted)})
         return

@@ -1,4 +1,4 @@
-"""``plan``: dead letters that are to come back together, looked at, frozen and approved."""
+"""``plan``: create, review and approve replay plans."""
 
 from __future__ import annotations
 
@@ -35,9 +35,12 @@ Digest = Annotated[str | None, typer.Option("--digest", help="What was looked at
 
 
 def create(session: Session, options: dict[str, Any], deliveries: Ids = None, reason: Mended = None) -> int | None:
-    """Freeze dead letters as a plan: it shows what would go out, what not and why. Nothing is sent.
+    """Save a fixed set of dead letters as a replay plan, without sending anything.
 
-    Without --reason it only shows. A large plan needs the approval of somebody else before it can be released.
+    Shows which deliveries are included and why others are left out. Without --reason, this is only a preview. A large
+    plan needs a second person's approval before it can start.
+
+    Example: redrive plan create --destination orders --since 3h --reason 'receiver fixed'
     """
     plans, how = session.app().plans, pacing(options)
     chosen = selection(session, options, deliveries)
@@ -66,7 +69,7 @@ def create(session: Session, options: dict[str, Any], deliveries: Ids = None, re
 def list_(
     session: Session, limit: Annotated[int, typer.Option("--limit", help="How many", min=1, max=1000)] = 50
 ) -> int | None:
-    """List redrives, newest first."""
+    """List replay plans, newest first."""
     found = session.app().plans.list(limit=limit)
     now = session.now()
     if not session.out.is_table:
@@ -92,7 +95,7 @@ def list_(
 
 
 def show(session: Session, redrive: Redrive) -> int | None:
-    """Show a plan as it was frozen: what somebody who approves it has to look at."""
+    """Show a replay plan as it was created, for review before approval."""
     view = session.app().plans.show(redrive)
     if not session.out.is_table:
         session.out.document(document(session, view))
@@ -143,7 +146,7 @@ def items(
     after: After = None,
     limit: Annotated[int, typer.Option("--limit", help="How many at most", min=1, max=1000)] = 50,
 ) -> int | None:
-    """List what became of each delivery of a redrive, the oldest first."""
+    """List the result of each delivery in a replay, oldest first."""
     found, following = session.app().plans.items(redrive, actor=session.actor, after=after, limit=limit)
     if not session.out.is_table:
         session.out.records((item.as_dict() for item in found), {"next": following})
@@ -168,7 +171,7 @@ def items(
 
 
 def diff(session: Session, redrive: Redrive) -> int | None:
-    """Show what has changed since a plan was frozen. It reads every dead letter of it."""
+    """Show what has changed since a plan was created. Reads every dead letter in the plan."""
     found = session.app().plans.diff(redrive, actor=session.actor)
     if not session.out.is_table:
         session.out.document(found.as_dict())
@@ -185,7 +188,10 @@ def diff(session: Session, redrive: Redrive) -> int | None:
 
 
 def approve(session: Session, redrive: Redrive, reason: Reason, digest: Digest = None) -> int | None:
-    """Approve a plan that somebody else has made: exactly what it lists, at its rate, until it expires."""
+    """Approve another person's replay plan.
+
+    The approval covers only the plan's deliveries, at its rate, until it expires.
+    """
     check_reason(reason)
     view = session.app().plans.approve(redrive, reason=reason, actor=session.actor, digest=digest)
     session.out.tell(f"approved by {view.approver}; release it: redrive release start {view.id}")
@@ -193,7 +199,7 @@ def approve(session: Session, redrive: Redrive, reason: Reason, digest: Digest =
 
 
 def reject(session: Session, redrive: Redrive, reason: Reason) -> int | None:
-    """Reject a plan: its dead letters stay as they are."""
+    """Reject a replay plan, leaving its dead letters unchanged."""
     check_reason(reason)
     view = session.app().plans.reject(redrive, reason=reason, actor=session.actor)
     session.out.tell(f"rejected: {view.id}; its dead letters stay as they are")
@@ -208,9 +214,10 @@ def rules(
     ] = None,
     reason: WhyNot = None,
 ) -> int | None:
-    """Show which plans a second person has to approve, or set it for everybody on this ledger.
+    """Show or set the plan size above which a second person must approve.
 
-    What is set here holds whatever the configuration of those who plan says. It is in the audit.
+    The threshold is stored in the ledger and overrides every user's configuration. Changing it requires --reason and is
+    recorded in the audit log.
     """
     plans = session.app().plans
     if approve_over is not None:

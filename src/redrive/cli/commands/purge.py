@@ -1,4 +1,4 @@
-"""``purge``: retention, now and by hand."""
+"""``purge``: apply ledger retention on demand."""
 
 from __future__ import annotations
 
@@ -24,12 +24,14 @@ def register(app: typer.Typer) -> None:
 
 
 def purge(session: Session, dry_run: DryRun = False, limit: Limit = None, reason: WhyNot = None) -> int | None:
-    """Take deliveries that ended longer ago than the setting "retention" keeps them. Safe while workers run.
+    """Delete finished deliveries past their retention period.
 
-    Workers do the same by themselves, about once an hour. Nothing is taken under an open dead letter. The identity of
-    what was taken goes on keeping duplicates out.
+    Uses the retention setting, which workers also apply about once an hour. Safe while workers run. Open dead letters
+    are never deleted. A deleted delivery leaves a tombstone, so that its key is still deduplicated.
+
+    Example: redrive purge --retention delivered=90d --dry-run
     """
-    # An application may have rules of its own.
+    # The application may define its own retention rules.
     rules = session.app(handlers=not session.settings.is_set("retention")).retention
     if rules is None or rules.shortest is None:
         if dry_run:

@@ -1,4 +1,4 @@
-"""Redrives for people: what would come back, how far a release is, and what became of it."""
+"""Options and output shared by the replay commands: previews, progress and reports."""
 
 from __future__ import annotations
 
@@ -93,9 +93,9 @@ def selection(
     what: str = "come back",
     example: str = "replay --destination accounting --since 3h --reason 'new secret'",
 ) -> Selection:
-    """The dead letters that IDs or options choose.
+    """Build a selection of dead letters from either delivery IDs or filters.
 
-    Raises :class:`InvalidInput` for neither and for both, with ``what`` is to become of them and an ``example``.
+    Raises :class:`InvalidInput` if both or neither are given. Its message uses the verb ``what`` and ``example``.
     """
     from redrive.recovery.preview import Selection
 
@@ -114,7 +114,7 @@ def selection(
 
 
 def pacing(options: Mapping[str, Any]) -> Pacing:
-    """How it is to be released."""
+    """Build a replay's rate, canary size, halt threshold and attempt limit from the options."""
     from redrive.recovery.plans import Pacing
 
     given = {name: options[name] for name in ("canary", "halt_percent", "attempts") if options[name] is not None}
@@ -124,12 +124,12 @@ def pacing(options: Mapping[str, Any]) -> Pacing:
 
 
 def attended() -> bool:
-    """Whether a person is there, who may send again what nobody has mended: a script may not."""
+    """Return whether stdin is a terminal. A person may replay without evidence of a fix, but a script may not."""
     return sys.stdin.isatty()
 
 
 def show_survey(session: Session, found: Survey, how: Pacing) -> None:
-    """What would come back, and what not."""
+    """Print a replay preview: the included deliveries, and the reasons for leaving others out."""
     out, now = session.out, session.now()
     names = session.operations.destination_names()
     if found.groups:
@@ -172,13 +172,13 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
 
 
 def show_sample(session: Session, deliveries: Sequence[str], planned_at: int | None = None) -> None:
-    """The newest, the oldest and one in doubt of what goes again: when each died, and what doing it again would do."""
+    """Print a plan's sample (the newest, the oldest and an ambiguous delivery) and whether each is safe to replay."""
     from redrive.ledger.queries.filters import DeadFilter
 
     now, names = session.now(), session.operations.destination_names()
     until = None if planned_at is None else planned_at + 1
     letters = session.operations.dead(DeadFilter(deliveries=deliveries, state=None, until=until)).items
-    latest = {letter.delivery: letter for letter in reversed(letters)}  # the newest first, and one for each generation
+    latest = {letter.delivery: letter for letter in reversed(letters)}  # Keep the newest generation of each.
     rows = [
         (
             letter.delivery,
@@ -194,7 +194,7 @@ def show_sample(session: Session, deliveries: Sequence[str], planned_at: int | N
 
 
 def sentence(view: RedriveView, now: int) -> str:
-    """Where a redrive stands, and what to do next."""
+    """Summarize a replay's state in one line."""
     progress, state = view.progress, view.standing(now)
     what = f"{view.id}: {plural(view.selected, 'delivery')}"
     if view.awaits_approval and state is State.PLANNED:
@@ -211,7 +211,7 @@ def sentence(view: RedriveView, now: int) -> str:
 
 
 def totals(view: RedriveView) -> str:
-    """The report's one line, which always adds up."""
+    """Format a replay's counts as an equation that sums to the number selected."""
     progress = view.progress
     return (
         f"{progress.selected:,} selected = {progress.delivered:,} delivered + {progress.failed:,} failed again + "
@@ -220,7 +220,7 @@ def totals(view: RedriveView) -> str:
 
 
 def show_report(session: Session, view: RedriveView) -> None:
-    """How far it is, and why some of it failed."""
+    """Print a replay's progress and the reasons for failed and skipped deliveries."""
     out, now = session.out, session.now()
     out.line(totals(view), style="bold")
     rows = [
@@ -250,7 +250,7 @@ def _why(why: str) -> str:
 
 
 def document(session: Session, view: RedriveView) -> dict[str, Any]:
-    """A redrive and its report as JSON takes them."""
+    """Return a replay and its report as a JSON object."""
     reasons = [reason.as_dict() for reason in session.app().releases.reasons(view.id)]
     progress = view.progress
     rest = {"under_way": progress.under_way, "to_go": progress.to_go}
@@ -258,7 +258,7 @@ def document(session: Session, view: RedriveView) -> dict[str, Any]:
 
 
 def status_of(view: RedriveView) -> int:
-    """5: some failed again or did not go out, or it halted itself; 8: not over yet; 0: all were delivered."""
+    """Return the exit code: 0 if all were delivered, 8 if unfinished, 5 for failures, skips or an automatic halt."""
     if view.failed or (view.state is State.HALTED and view.decided_by == "redrive"):
         return 5
     if view.progress.under_way or not view.state.over:

@@ -1,4 +1,4 @@
-"""``release``: let a plan's deliveries out at a rate, watch, halt, go on."""
+"""``release``: run a replay plan at a controlled rate."""
 
 from __future__ import annotations
 
@@ -24,23 +24,30 @@ Some = Annotated[str | None, typer.Argument(help="rdr_...", metavar="[ID]")]
 
 
 def start(session: Session, redrive: Redrive) -> int | None:
-    """Begin to release a plan. Running workers go on with it; so does redrive release watch."""
+    """Start a planned replay.
+
+    Returns immediately. Running workers, or redrive release watch, requeue the deliveries at the planned rate.
+    """
     view = session.app().releases.start(redrive, actor=session.actor, attended=attended())
     session.out.tell(f"{sentence(view, session.now())}; see: redrive release watch {view.id}")
     return 0
 
 
 def watch(session: Session, redrive: Redrive, wait: Wait = "1m") -> int | None:
-    """Watch a release, and take it further, until it is over. Ctrl-C ends the watching, not the release.
+    """Show a replay's progress and keep it advancing until it finishes.
 
-    It exits with 5 if some failed again or did not go out, or it halted itself, and with 8 if it is not over yet.
+    Ctrl-C stops watching without halting the replay. Exits with 5 if deliveries failed again or were not sent, or if
+    the replay halted automatically. Exits with 8 if it has not finished.
     """
     view, stopped = watched(session, redrive, read_seconds(wait, "wait"))
     return INTERRUPTED if stopped else status_of(view)
 
 
 def watched(session: Session, redrive: str, wait_s: float, *, halt: bool = False) -> tuple[RedriveView, bool]:
-    """Watch a release and print its report. Returns it, and whether Ctrl-C was pressed; that halts it with ``halt``."""
+    """Watch a replay and print its report. Ctrl-C halts the replay if ``halt`` is true.
+
+    Returns the replay and whether Ctrl-C was pressed.
+    """
     releases = session.app().releases
     with _interruptible() as stop:
         with session.out.progress("releasing") as progress:
@@ -62,7 +69,12 @@ def halt(
     redrive: Some = None,
     every: Annotated[bool, typer.Option("--all", help="Every release there is")] = False,
 ) -> int | None:
-    """Halt a release, or all of them, at once: nothing more begins. What had begun is tried as its policy says."""
+    """Halt one replay or all replays, so that no more deliveries start.
+
+    Deliveries that were already attempted keep retrying. To stop those too, use redrive pause.
+
+    Example: redrive release halt --all --reason 'receiver overloaded'
+    """
     check_reason(reason)
     if (redrive is None) is not every:
         raise InvalidInput("name one redrive, or --all", param="id", hint="redrive plan list shows them")
@@ -87,7 +99,7 @@ def resume(
     reason: Reason,
     rate: Annotated[str | None, typer.Option("--rate", help="How fast from now on", metavar="RATE")] = None,
 ) -> int | None:
-    """Go on with a halted release."""
+    """Resume a halted replay."""
     check_reason(reason)
     pace = None if rate is None else Rate.parse(rate)
     view = session.app().releases.resume(redrive, reason=reason, actor=session.actor, rate=pace, attended=attended())
@@ -98,7 +110,7 @@ def resume(
 def set_rate(
     session: Session, redrive: Redrive, rate: Annotated[str, typer.Argument(help="As 4/s or 100/min")], reason: Reason
 ) -> int | None:
-    """Release slower, or faster again: never faster than was planned."""
+    """Change a replay's rate, up to the planned rate."""
     check_reason(reason)
     view = session.app().releases.set_rate(redrive, Rate.parse(rate), reason=reason, actor=session.actor)
     session.out.tell(sentence(view, session.now()))
@@ -106,7 +118,7 @@ def set_rate(
 
 
 def end(session: Session, redrive: Redrive, reason: Reason) -> int | None:
-    """End a redrive here: what has not begun stays dead, and other plans may have it."""
+    """End a replay permanently. Unsent deliveries remain dead letters and can join another plan."""
     check_reason(reason)
     view = session.app().releases.end(redrive, reason=reason, actor=session.actor)
     session.out.tell(sentence(view, session.now()))
@@ -114,7 +126,11 @@ def end(session: Session, redrive: Redrive, reason: Reason) -> int | None:
 
 
 def report(session: Session, redrive: Redrive) -> int | None:
-    """Say what became of a redrive, and why some of it failed. It exits as watch does."""
+    """Show a replay's results and failure reasons.
+
+    Exits with 0 if everything was delivered, 8 if the replay has not finished, and 5 if deliveries failed again or were
+    not sent, or if the replay halted automatically.
+    """
     view = session.app().plans.show(redrive)
     if session.out.is_table:
         show_report(session, view)
@@ -125,7 +141,7 @@ def report(session: Session, redrive: Redrive) -> int | None:
 
 @contextlib.contextmanager
 def _interruptible() -> Iterator[threading.Event]:
-    """An event that Ctrl-C sets, so that a release ends between two transactions and is told of."""
+    """Yield an event that Ctrl-C sets, so that the command stops between transactions and prints its report."""
     stop = threading.Event()
     before = signal.signal(signal.SIGINT, lambda *_: stop.set())
     try:

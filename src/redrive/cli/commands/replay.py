@@ -1,4 +1,4 @@
-"""``replay``: bring dead deliveries back in one step: look, plan, release, report."""
+"""``replay``: preview, plan and run a replay in one command."""
 
 from __future__ import annotations
 
@@ -40,13 +40,18 @@ def replay(
     wait: Wait = "1m",
     yes: Yes = False,
 ) -> int | None:
-    """Bring dead deliveries back: show what would go out, ask, release it at a rate, and say what became of it.
+    """Send dead letters again at a controlled rate.
 
-    Each keeps its ID and its payload, so that a receiver recognises a repeat, and gets a small budget of its own. What
-    took effect already is left out. Ctrl-C halts: what was not released stays dead.
+    Shows a preview, asks for confirmation, runs the replay and reports the results. Without --reason, stops after the
+    preview.
 
-    Without --reason it only shows. It exits with 5 if some failed again, did not go out or were left out, and with 8
-    while it is not over.
+    Each delivery gets a small new retry budget and keeps its ID and payload, so that receivers can deduplicate it.
+    Deliveries known to have taken effect are left out. Ctrl-C halts the replay, and unsent deliveries remain dead
+    letters.
+
+    Exits with 5 if deliveries failed again, were not sent or were left out, and with 8 if the replay has not finished.
+
+    Example: redrive replay --destination orders --since 3h --reason 'receiver fixed'
     """
     how, waits_s = pacing(options), read_seconds(wait, "wait")
     plans = session.app().plans

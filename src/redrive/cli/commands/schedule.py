@@ -1,4 +1,4 @@
-"""``schedule``: when jobs are due, what became of it, and runs that somebody asks for."""
+"""``schedule``: inspect, trigger and pause scheduled jobs."""
 
 from __future__ import annotations
 
@@ -20,15 +20,12 @@ Limit = Annotated[int, typer.Option("--limit", "-n", help="How many", min=1, max
 
 
 def _schedules(session: Session) -> Schedules:
-    """Those of the ledger, and of the application if one is configured: it may have some that no worker has begun."""
+    """Return the schedules, including the application's that no worker has registered in the ledger yet."""
     return session.app(handlers=True).schedules
 
 
 def list_(session: Session, fail: Fail = False) -> int | None:
-    """List every schedule: when it is due next, and what became of its last run.
-
-    With --fail, for a script: it exits with 5 while one is late, failed, or has an incomplete sweep.
-    """
+    """List schedules with their next due time and last result."""
     found = _schedules(session).list()
     now = session.now()
     status = 5 if fail and any(view.trouble(now) for view in found) else 0
@@ -48,7 +45,7 @@ def list_(session: Session, fail: Fail = False) -> int | None:
 
 
 def next_(session: Session, name: Name, limit: Limit = 10) -> int | None:
-    """Show the coming due times, by UTC and by the clocks of the schedule's time zone."""
+    """Show a schedule's upcoming run times, in UTC and in its own time zone."""
     schedules = _schedules(session)
     timing, due = schedules.timing(name), schedules.next(name, limit)
     zone = timing.zone if isinstance(timing, Cron) else None
@@ -68,10 +65,12 @@ def run(
     at: Annotated[str | None, typer.Option("--at", help="The due time that it is for (now)", metavar="TIME")] = None,
     reason: WhyNot = None,
 ) -> int | None:
-    """Ask for one run; a worker starts it within seconds. With --at it is safe to repeat: each time runs once.
+    """Trigger one run of a schedule, even if it is paused.
 
-    So another scheduler can be the trigger: redrive schedule run report --at 2026-08-21T02:00Z. The run before is
-    waited for, unless the schedule's runs may overlap; a pause of the schedule is no obstacle.
+    A worker starts the run within seconds, or after the previous run if runs may not overlap. With --at, the command is
+    idempotent, so an external scheduler can safely call it.
+
+    Example: redrive schedule run report --at 2026-08-21T02:00Z
     """
     moment = None if at is None else read_instant(at, "at")
     made = _schedules(session).run(name, moment, reason=reason, actor=session.actor)
@@ -91,7 +90,10 @@ def backfill(
     until: Annotated[str, typer.Option("--to", help="The time before which it ends", metavar="TIME")],
     reason: WhyNot = None,
 ) -> int | None:
-    """Ask for a run of each due time in the past that has none, the oldest first."""
+    """Run a schedule for the due times that it missed in a past period, oldest first.
+
+    Example: redrive schedule backfill report --from 2026-08-01T00:00Z --to 2026-08-08T00:00Z
+    """
     begin, end = read_instant(since, "from"), read_instant(until, "to")
     asked = _schedules(session).backfill(name, begin, end, reason=reason, actor=session.actor)
     if session.out.is_table:
@@ -102,14 +104,14 @@ def backfill(
 
 
 def pause(session: Session, name: Name, reason: Reason) -> int | None:
-    """Let no due time of a schedule run until it is resumed. What is running runs to its end."""
+    """Pause a schedule. A run in progress is allowed to finish."""
     check_reason(reason)
     _told(session, _schedules(session).pause(name, reason=reason, actor=session.actor))
     return 0
 
 
 def resume(session: Session, name: Name, reason: WhyNot = None) -> int | None:
-    """Let the coming due times run again. Those that came meanwhile do not: schedule backfill asks for them."""
+    """Resume a paused schedule. To run the times skipped during the pause, use schedule backfill."""
     _told(session, _schedules(session).resume(name, reason=reason, actor=session.actor))
     return 0
 
@@ -133,7 +135,7 @@ def history(
     ] = None,
     limit: Limit = 20,
 ) -> int | None:
-    """Show what became of each due time, the latest first: its run, or why it did not run."""
+    """Show a schedule's past due times, newest first, with each run's result or the reason for skipping it."""
     found = _schedules(session).history(name, decision=decision, limit=limit)
     if not session.out.is_table:
         session.out.records(view.as_dict() for view in found)

@@ -1,4 +1,4 @@
-"""``schema``: JSON Schemas that payloads of an event type must satisfy before they leave."""
+"""``schema``: manage the JSON Schemas that event payloads must satisfy."""
 
 from __future__ import annotations
 
@@ -24,9 +24,11 @@ def set_(
     schema: Annotated[str, typer.Argument(help="JSON Schema (2020-12), @FILE, or - for stdin", metavar="SCHEMA")],
     reason: WhyNot = None,
 ) -> int | None:
-    """Set the schema of an event type, replacing an earlier one.
+    """Set or replace the JSON Schema of an event type.
 
-    What does not satisfy it is dead-lettered as payload_invalid when its turn comes, and nothing is sent.
+    A delivery whose payload fails validation is dead-lettered as payload_invalid instead of being sent.
+
+    Example: redrive schema set order.paid @order-paid.schema.json
     """
     from redrive.webhooks.schemas import MAX_SCHEMA_BYTES
 

@@ -36,7 +36,13 @@ def register(app: typer.Typer) -> None:
 
 
 def init(session: Session) -> int | None:
-    """Create the ledger, one SQLite file or one PostgreSQL schema, stamped with the environment's name."""
+    """Create the ledger, the database that stores deliveries.
+
+    The ledger is one SQLite file or one PostgreSQL schema. It records its environment name, and commands configured for
+    another environment refuse to use it.
+
+    Example: redrive init --ledger postgresql://app@localhost/shop --environment production
+    """
     from redrive.ledger import opening
 
     app = session.app()
@@ -72,10 +78,12 @@ def init(session: Session) -> int | None:
 
 
 def migrate(session: Session, sql: ShowSql = False, finish: Finish = False, force: Force = False) -> int | None:
-    """Bring the ledger to this release's schema. Safe to repeat, and while workers run.
+    """Upgrade the ledger's schema to this version of redrive.
 
-    Steps that older releases cannot work with wait for a second phase: once every worker runs this release, run it
-    again with --finish.
+    Idempotent, and safe while workers run. Migrations that are incompatible with older versions are postponed: once
+    every worker is upgraded, run the command again with --finish.
+
+    Example: redrive migrate --sql
     """
     from redrive.ledger import opening
 
@@ -90,7 +98,7 @@ def migrate(session: Session, sql: ShowSql = False, finish: Finish = False, forc
         else:
             session.out.document({"pending": bool(text), "sql": text})
         return 0
-    opening.pending(app.url)  # an error, and no new ledger, where there is none
+    opening.pending(app.url)  # Fail if the ledger is missing, instead of creating it.
     steps = [step.label for step in opening.create(app.url, app.environment, finish=finish, force=force)]
     held = opening.pending(app.url).held
     if not session.out.is_table:
@@ -118,9 +126,9 @@ def _note_held(session: Session, held: Sequence[Migration]) -> None:
 
 
 def check(session: Session) -> int | None:
-    """Look at the ledger and the way to it: schema, settings, clock, privileges, and what to do about each.
+    """Check the ledger's connection, schema, settings, clock and privileges.
 
-    Exit code 1 when something does not work. Changes nothing.
+    Suggests a fix for each problem and changes nothing. Exits with 1 if a check fails.
     """
     from redrive.ledger import opening
 
@@ -136,7 +144,7 @@ def check(session: Session) -> int | None:
 
 
 def _authorities() -> Finding:
-    """Whether webhooks over HTTPS can go out at all."""
+    """Check that CA certificates are available for HTTPS webhooks."""
     from redrive.webhooks.sender.tls import has_authorities
 
     if has_authorities():
@@ -149,7 +157,10 @@ def _authorities() -> Finding:
 
 
 def config(session: Session) -> int | None:
-    """Print every setting, its value and where that came from. A password in the ledger's URL is left out."""
+    """Show every setting with its value and source.
+
+    The password in the ledger URL is hidden.
+    """
     from redrive.ledger import opening
 
     settings, worker = session.settings, session.settings.worker()
@@ -187,13 +198,16 @@ def _shown(name: str, value: Any) -> str:
 
 
 def version(session: Session) -> int | None:
-    """Print the version of redrive, Python and what opens the ledger, and what is known about that SQLite."""
+    """Show the versions of redrive, Python and the database driver.
+
+    Also warns if the SQLite version has a known defect.
+    """
     from redrive.ledger import opening
     from redrive.ledger.sqlite.connect import wal_defect
 
     try:
         server = opening.is_postgres(session.settings.ledger)
-    except RedriveError:  # what is wrong with the settings is another command's to say
+    except RedriveError:  # Print the version even if the configuration is invalid.
         server = False
     psycopg, libpq = _driver()
 
@@ -218,7 +232,7 @@ def version(session: Session) -> int | None:
 
 
 def _driver() -> tuple[str | None, str | None]:
-    """The versions of psycopg and of libpq, where there is one."""
+    """Return the versions of psycopg and libpq, or (None, None) if psycopg is not installed."""
     try:
         import psycopg
     except ImportError:

@@ -1,4 +1,4 @@
-"""``status``: the ledger in one look."""
+"""``status``: summarize the health of the ledger."""
 
 from __future__ import annotations
 
@@ -33,13 +33,15 @@ def register(app: typer.Typer) -> None:
 
 
 def status(session: Session, due: Due = False, fail: Fail = False) -> int | None:
-    """Say whether anything is stopped, why, and what to do; then the counts.
+    """Show overall health, delivery counts and workers.
 
-    With --due, for an autoscaler: workers are needed while due plus expired_leases is not 0, and again at next_due_at.
-    What a pause, a block, a breaker or a used-up rate keeps back is counted apart: no worker could start it.
-    -o json prints one line. It exits with 0 whether or not anything is due; with anything else, nothing is known.
+    The first line names the most serious problem and suggests a next step.
 
-    With --fail, for a script: it exits with 5 while anything is stopped, held or overloaded, or a dead letter is open.
+    For autoscaling, use --due -o json, which prints one line. Workers are needed while due + expired_leases is above 0,
+    and again at next_due_at. Deliveries blocked by a pause, throttling or a circuit breaker are counted separately in
+    kept_back. With --due, a nonzero exit code means that the query failed.
+
+    Example: redrive status --due -o json
     """
     if due:
         _due(session, session.operations.due())

@@ -1,4 +1,4 @@
-"""``timeline``: everything that happened to a delivery, an event, a destination or a redrive."""
+"""``timeline``: show the history of a delivery, event, destination or replay."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from redrive.cli.explain import entry_line
 from redrive.cli.session import Session
 
 _TOLD: Final = 5
-"""Deliveries of an event of which it is told what comes next."""
+"""Maximum number of an event's deliveries whose current state is explained."""
 Subject = Annotated[
     str, typer.Argument(help="An ID (dlv_, evt_, rdr_, dst_), or a destination's name", metavar="ID|NAME")
 ]
@@ -25,7 +25,12 @@ def register(app: typer.Typer) -> None:
 
 
 def timeline(session: Session, subject: Subject) -> int | None:
-    """Tell everything that happened to a delivery, an event, a destination or a redrive, oldest first."""
+    """Show the history of a delivery, event, destination or replay.
+
+    Entries are listed oldest first.
+
+    Example: redrive timeline orders
+    """
     subject = subject.strip()
     if subject.startswith("dlv_"):
         return delivery.timeline(session, subject)

@@ -1,4 +1,4 @@
-"""``token``: who may use the console and the API."""
+"""``token``: manage access tokens for the console and the API."""
 
 from __future__ import annotations
 
@@ -32,10 +32,14 @@ def create(
     ] = None,
     lasts: Annotated[str, typer.Option("--for", help="How long it is good", metavar="TIME")] = "90d",
 ) -> int | None:
-    """Make a token, and print it. It is told only now: the ledger keeps a digest.
+    """Create an access token and print it.
 
-    A viewer looks. An operator pauses, plans and releases too, an approver approves what somebody else has planned, and
-    an admin does everything.
+    The token is shown only once, because the ledger stores only its hash.
+
+    A viewer has read-only access. An operator can also pause deliveries and run replays. An approver can also approve
+    other people's replay plans. An admin can do everything.
+
+    Example: redrive token create --role viewer --name dashboard --for 30d
     """
     secret, view = session.app().tokens.create(
         name or session.settings.actor,
@@ -54,7 +58,7 @@ def create(
 
 
 def list_(session: Session) -> int | None:
-    """List every token there was, newest first."""
+    """List all tokens, including expired and revoked ones, newest first."""
     found = session.app().tokens.list()
     if not session.out.is_table:
         session.out.records(view.as_dict() for view in found)
@@ -82,7 +86,7 @@ def list_(session: Session) -> int | None:
 def revoke(
     session: Session, token: Annotated[str, typer.Argument(help="tok_...", metavar="ID")], reason: WhyNot = None
 ) -> int | None:
-    """End a token, and every session that began with it, at once."""
+    """Revoke a token and end its console sessions immediately."""
     view = session.app().tokens.revoke(token, reason=reason, actor=session.actor)
     if not session.out.is_table:
         session.out.document(view.as_dict())

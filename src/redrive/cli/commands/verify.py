@@ -1,4 +1,4 @@
-"""``verify``: prove the ledger against itself."""
+"""``verify``: check the ledger's internal consistency."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ def register(app: typer.Typer) -> None:
 
 
 def verify(session: Session, repair_clock: Repair = False, reason: WhyNot = None) -> int | None:
-    """Fold every entry of the ledger and compare with where each delivery stands. Safe while workers run.
+    """Check that each delivery's state matches its history.
 
-    Exits 1, and lists the problems, if anything contradicts anything.
+    Reads the whole ledger and is safe while workers run. Lists any inconsistencies and exits with 1 if there are some.
     """
     operations = session.operations
     out = session.out

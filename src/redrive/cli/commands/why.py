@@ -1,4 +1,4 @@
-"""``why`` and ``figures``: why nothing is happening, and what the fleet did lately."""
+"""``why`` and ``figures``: explain blocked deliveries and show worker statistics."""
 
 from __future__ import annotations
 
@@ -50,9 +50,11 @@ def why(
     handler: Handler = None,
     credential: Credential = None,
 ) -> int | None:
-    """Say in one sentence why nothing is happening: to a delivery, or to what waits for a destination or a tenant.
+    """Explain why deliveries are not running.
 
-    The most decisive cause comes first, whatever else is in the way below it. Without a target it is about everything.
+    Prints the main cause first, followed by any other causes.
+
+    Example: redrive why --destination orders
     """
     because = session.insight.why(
         target, destination=destination, tenant=tenant, handler=handler, credential=credential
@@ -86,10 +88,10 @@ def _document(because: Because) -> dict[str, Any]:
 
 
 def figures(session: Session, window: Window = "5m") -> int | None:
-    """Show how fair and how contended the service was: dwell of tenants, Jain's index, claims, gates in use.
+    """Show statistics on queue wait, tenant fairness and limit usage.
 
-    Dwell is the time from due to reserved. Jain's index is 1 when every tenant got the same for its weight, and 1/n
-    when one of n got everything.
+    Queue wait (the DWELL column) is the time from when a delivery is due until its attempt starts. Jain's fairness
+    index is 1 when tenants were served in proportion to their weights, and 1/n when only one of n tenants was served.
     """
     found = session.insight.figures(duration_us(window, "window"))
     if not session.out.is_table:

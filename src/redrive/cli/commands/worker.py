@@ -1,4 +1,4 @@
-"""``up`` and ``worker``: the processes that deliver."""
+"""``up`` and ``worker``: run and list workers."""
 
 from __future__ import annotations
 
@@ -60,9 +60,11 @@ def register(app: typer.Typer) -> None:
 
 
 def up(session: Session, until_idle: UntilIdle = False) -> int | None:
-    """Run everything in this process: the worker, the reaper and the console. Ctrl-C drains and stops.
+    """Run a worker and the web console in one process.
 
-    Each attempt that does not simply succeed is told on stderr, and in the end how all of them ended.
+    Logs unsuccessful attempts to stderr and prints a summary on exit. Ctrl-C shuts down gracefully.
+
+    Example: redrive up --app shop.tasks:app
     """
     from redrive.cli.console import served
 
@@ -79,15 +81,15 @@ def worker(
     parent_pipe: ParentPipe = None,
     solo: Solo = False,
 ) -> int | None:
-    """Run a worker, or with --processes several under a supervisor.
+    """Run workers, or list the running ones.
 
-    The first SIGTERM or SIGINT drains: nothing new is claimed, and what is in flight gets the drain time.
-    The second stops at once; leases that are held then expire and are reaped.
+    The first SIGTERM or SIGINT starts a graceful shutdown, in which running attempts get the --drain time to finish. A
+    second signal exits immediately, and unfinished attempts are recovered when their leases expire.
 
-    With --burst it ends with status 0 once nothing is due and nothing runs in it, and that for --linger; what waits for
-    a later time does not keep it. With --until-idle it stays for retries, too, which by default may take days.
+    With --burst, the worker exits with 0 once nothing has been due or running for the --linger time. With --until-idle,
+    it also waits for retries, which can take days under the default policies.
 
-    The workers there are: redrive worker list
+    Example: redrive worker --app shop.tasks:app --processes 4
     """
     if until_idle and burst:
         raise InvalidInput("--until-idle waits for what is due later, and --burst does not: give one", param="burst")
@@ -98,7 +100,7 @@ def worker(
     if parent_pipe is not None:
         from redrive.runtime.supervisor import stop_with_parent
 
-        # Watched from here on, though the application, which may say how long a drain is, is imported later.
+        # Watch the parent from now on. The drain time is read lazily, because the application is imported later.
         stop_with_parent(parent_pipe, lambda: session.drain_s)
         if solo:
             from redrive.runtime.isolation import be_a_child
@@ -121,7 +123,7 @@ def _work(
     beside: contextlib.AbstractContextManager[None] | None = None,
 ) -> int:
     app = session.app(handlers=True)
-    app.ledger  # noqa: B018 - opens it: an error now, not after the announcement
+    app.ledger  # noqa: B018 - open it now, to fail before the startup message
     if announce:
         session.out.note(f"redrive {what}: {_summary(session, app)}")
     from redrive.runtime.runner import run
@@ -150,7 +152,7 @@ def _work(
 
 
 def _tell(session: Session, rest: Rest | None) -> None:
-    """How a burst ended, and when there is more to do; None: it was stopped."""
+    """Print the result of a burst run and the next due time. ``rest`` is None if the run was interrupted."""
     if not session.out.is_table:
         unknown = dict.fromkeys(("next_due_at", "next_due_us", "due_elsewhere", "kept_back"))
         shown = unknown if rest is None else rest.as_dict()
@@ -164,7 +166,7 @@ def _tell(session: Session, rest: Rest | None) -> None:
 
 
 def _ended(session: Session, app: Redrive, rest: Rest | None, until_idle: bool) -> str:
-    """Why it ended, and whether that leaves something due: behind gates, or for another worker."""
+    """Describe why the worker exited, and any due deliveries that are blocked or need another worker."""
     from redrive.runtime.backlog import due_elsewhere, is_idle
 
     if rest is None and not (until_idle and is_idle(app)):
@@ -184,7 +186,7 @@ def _ended(session: Session, app: Redrive, rest: Rest | None, until_idle: bool) 
 
 
 def next_due(at: int | None, us: int | None, nothing: str = "nothing waits") -> str:
-    """``next due at 10:07:31Z, in 3 min``; with the date where that is another day's."""
+    """Format ``next due at 10:07:31Z, in 3 min``, adding the date if it is not today."""
     if at is None or us is None:
         return nothing
     now = at - us
@@ -209,7 +211,7 @@ def _supervise(session: Session, until_idle: bool, linger_s: float | None) -> in
     from redrive.runtime.supervisor import Supervisor
 
     app = session.app(handlers=True)
-    app.ledger  # noqa: B018 - an error here is said once, and not by every child
+    app.ledger  # noqa: B018 - open it now, to fail once instead of in every child
     count = session.settings.processes
     session.out.note(f"redrive worker: {count} processes, each: {_summary(session, app)}")
     drain = app.worker_settings.drain_s
@@ -231,10 +233,10 @@ def _supervise(session: Session, until_idle: bool, linger_s: float | None) -> in
 
 
 def child_arguments(session: Session, until_idle: bool, linger_s: float | None = None) -> list[str]:
-    """The same command with the same settings, for one process."""
+    """Build the command line of a single child worker with the same settings."""
     if not sys.executable:
         raise InvalidInput("--processes needs to know the Python that it runs on", param="processes")
-    # -P: the working directory must not decide which package is called redrive.
+    # -P keeps a module in the working directory from shadowing the redrive package.
     arguments = [sys.executable, "-P", "-m", "redrive", "worker", "--processes", "1"]
     for name, value in session.flags.items():
         if name == "processes":
@@ -258,9 +260,9 @@ def child_arguments(session: Session, until_idle: bool, linger_s: float | None =
 
 
 def list_(session: Session) -> int | None:
-    """List the workers that have not said that they stopped.
+    """List the workers that have not shut down.
 
-    A silent one has missed three heartbeats, a stale one has not been seen for two minutes.
+    A worker is silent after three missed heartbeats, and stale after two minutes without one.
     """
     found = session.operations.workers()
     if not session.out.is_table:
@@ -289,7 +291,7 @@ def list_(session: Session) -> int | None:
 
 
 def decoding(routes: Iterable[tuple[str, int]]) -> str:
-    """``job v1 v2, webhook v1``: the envelope versions of each handler."""
+    """Format each handler's payload versions: ``job v1 v2, webhook v1``."""
     by_handler: dict[str, list[int]] = {}
     for handler, version in routes:
         by_handler.setdefault(handler, []).append(version)
