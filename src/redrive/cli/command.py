@@ -22,7 +22,7 @@ from redrive.errors import ConfigError, InvalidInput, RedriveError
 from redrive.ledger.queries.criteria import CHOOSING, refuse_empty
 
 INTERRUPTED: Final = 130
-_GLOBAL: Final = "Everywhere"
+_GLOBAL: Final = "Global options"
 _LAYERS: Final = "Settings (also in REDRIVE_* variables and redrive.toml)"
 
 
@@ -38,66 +38,120 @@ SETTINGS: Final[Mapping[str, Any]] = {
     "ledger": _setting(
         str | None,
         "--ledger",
-        text="sqlite:///redrive.db, postgresql://user@host/db, or a server's API: https://host",
+        text="Ledger database or API server: sqlite:///PATH, postgresql://user@host/db or https://host (default: "
+        "sqlite:///redrive.db)",
         metavar="URL",
     ),
-    "environment": _setting(str | None, "--environment", text="The name stamped on the ledger", metavar="NAME"),
-    "app": _setting(str | None, "--app", text="Your Redrive object, for example shop.tasks:app", metavar="MODULE:ATTR"),
-    "app_version": _setting(
-        str | None, "--app-version", text="What this version of your application is called", metavar="VERSION"
+    "environment": _setting(
+        str | None,
+        "--environment",
+        text="Environment that the ledger must belong to (default: development)",
+        metavar="NAME",
     ),
-    "slots": _setting(str | None, "--slots", text="Attempts at once, in each process", metavar="N"),
-    "lease": _setting(str | None, "--lease", text="How long an attempt is held without a heartbeat", metavar="TIME"),
-    "reap": _setting(str | None, "--reap", text="How often expired leases are looked for", metavar="TIME"),
-    "poll": _setting(str | None, "--poll", text="Longest wait before the ledger is asked again", metavar="TIME"),
-    "drain": _setting(str | None, "--drain", text="How long a stopping worker waits for its attempts", metavar="TIME"),
+    "app": _setting(
+        str | None, "--app", text="Import path of your Redrive object, such as shop.tasks:app", metavar="MODULE:ATTR"
+    ),
+    "app_version": _setting(
+        str | None, "--app-version", text="Version of your application, shown in the worker list", metavar="VERSION"
+    ),
+    "slots": _setting(
+        str | None,
+        "--slots",
+        text="Maximum concurrent attempts per process (default: 100, or fewer with synchronous handlers)",
+        metavar="N",
+    ),
+    "lease": _setting(
+        str | None,
+        "--lease",
+        text="Time without a heartbeat before an attempt is considered lost (default: 30s)",
+        metavar="TIME",
+    ),
+    "reap": _setting(
+        str | None, "--reap", text="Interval between checks for expired leases (default: 1s)", metavar="TIME"
+    ),
+    "poll": _setting(
+        str | None, "--poll", text="Maximum interval between checks for due deliveries (default: 5s)", metavar="TIME"
+    ),
+    "drain": _setting(
+        str | None,
+        "--drain",
+        text="Time that running attempts get to finish at shutdown (default: 20s)",
+        metavar="TIME",
+    ),
     "threads": _setting(
-        str | None, "--threads", text="Threads for handlers that are not async (one for each slot)", metavar="N"
+        str | None, "--threads", text="Threads for synchronous handlers (default: one per slot)", metavar="N"
     ),
     "solo_children": _setting(
         str | None,
         "--solo-children",
-        text="Processes that attempt alone what may have killed a worker (8, or one for each slot); 0: none",
+        "--max-isolated",
+        text="Maximum isolated processes for jobs suspected of crashing a worker; 0 disables isolation (default: 8, "
+        "or one per slot if fewer)",
         metavar="N",
     ),
     "retry_share": _setting(
         str | None,
         "--retry-share",
-        text="The part of claims that retries may have while first attempts wait",
+        text="Maximum fraction of started attempts that may be retries while first attempts are waiting "
+        "(default: 0.25)",
         metavar="N",
     ),
-    "processes": _setting(str | None, "--processes", text="Worker processes", metavar="N"),
-    "max_payload": _setting(str | None, "--max-payload", text="Largest payload, for example 1MiB", metavar="SIZE"),
+    "processes": _setting(str | None, "--processes", text="Number of worker processes (default: 1)", metavar="N"),
+    "max_payload": _setting(str | None, "--max-payload", text="Maximum payload size (default: 1MiB)", metavar="SIZE"),
     "allowed_private": _setting(
-        list[str] | None, "--allowed-private", text="A private network webhooks may reach; repeatable", metavar="CIDR"
+        list[str] | None,
+        "--allowed-private",
+        text="Private network to exempt from SSRF protection; repeatable (default: none)",
+        metavar="CIDR",
     ),
     "allowed_ports": _setting(
-        list[str] | None, "--allowed-ports", text="A port webhooks may reach (443 if none is given)", metavar="PORT"
+        list[str] | None,
+        "--allowed-ports",
+        text="Port that webhooks may connect to; repeatable (default: 443)",
+        metavar="PORT",
     ),
-    "allow_http": _setting(bool | None, "--allow-http/--no-allow-http", text="Let destinations opt in to plain HTTP"),
+    "allow_http": _setting(
+        bool | None, "--allow-http/--no-allow-http", text="Let destinations opt in to plain HTTP (default: off)"
+    ),
     "retention": _setting(
-        str | None, "--retention", text="How long what ended is kept: delivered=90d, no_op=7d", metavar="RULES"
+        str | None,
+        "--retention",
+        text="How long to keep finished deliveries, such as delivered=90d,no_op=7d (default: forever)",
+        metavar="RULES",
     ),
     "check_schemas": _setting(
-        bool | None, "--check-schemas/--no-check-schemas", text="Refuse payloads that their event type's schema forbids"
+        bool | None,
+        "--check-schemas/--no-check-schemas",
+        text="Validate payloads against their JSON Schema when publishing (default: off)",
     ),
-    "log_format": _setting(str | None, "--log-format", text="How the log is written: text, json", metavar="FORMAT"),
-    "tenant": _setting(str | None, "--tenant", text="Who the work belongs to", metavar="NAME"),
+    "log_format": _setting(
+        str | None, "--log-format", text="Log format: text or json (default: text)", metavar="FORMAT"
+    ),
+    "tenant": _setting(
+        str | None, "--tenant", text="Tenant to act on (default: the tenant named default)", metavar="NAME"
+    ),
     "console": _setting(
-        str | None, "--console", text="Where the console is served (127.0.0.1:8787), or off", metavar="ADDRESS"
+        str | None,
+        "--console",
+        text="HOST:PORT of the web console and API, or off (default: 127.0.0.1:8787)",
+        metavar="ADDRESS",
     ),
-    "actor": _setting(str | None, "--actor", text="Who is on record for this (user@host)", metavar="NAME"),
+    "actor": _setting(
+        str | None, "--actor", text="Name to record in the audit log (default: user@host)", metavar="NAME"
+    ),
 }
 GLOBAL: Final[Mapping[str, Any]] = {
-    "config": _everywhere(str | None, "--config", text="Read this file instead of redrive.toml", metavar="FILE"),
-    "profile": _everywhere(str | None, "--profile", text="Lay the file's table profile.NAME over it", metavar="NAME"),
-    "output": _everywhere(Mode | None, "--output", "-o", text="How data is printed"),
-    "quiet": _everywhere(bool, "--quiet", "-q", text="Errors only"),
-    "verbose": _everywhere(int, "--verbose", "-v", text="More of the log on stderr; -vv all of it", count=True),
-    "no_input": _everywhere(bool, "--no-input", text="Never ask a question"),
+    "config": _everywhere(str | None, "--config", text="Configuration file (default: redrive.toml)", metavar="FILE"),
+    "profile": _everywhere(
+        str | None, "--profile", text="Apply the profile.NAME table of the configuration file", metavar="NAME"
+    ),
+    "output": _everywhere(Mode | None, "--output", "-o", text="Output format (default: table)"),
+    "quiet": _everywhere(bool, "--quiet", "-q", text="Hide progress and informational messages"),
+    "verbose": _everywhere(int, "--verbose", "-v", text="Log more detail to stderr; -vv adds debug logs", count=True),
+    "no_input": _everywhere(bool, "--no-input", text="Fail instead of prompting for confirmation"),
 }
 REMOTE: Final = ("redrive.client.", "redrive.cli.remote")
-_NOT_REMOTE: Final = "run it where the ledger is, with --ledger sqlite:///... or postgresql://..."
+_NOT_REMOTE: Final = "run it with a database URL: --ledger sqlite:///... or postgresql://..."
 UNWRITABLE: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
 _FALSY: Final = {"quiet": False, "verbose": 0, "no_input": False}
 ALWAYS: Final = ("ledger", "environment", "app")
@@ -109,9 +163,9 @@ VALUED: Final = frozenset(
 )
 """Options that take a value and may precede the command name."""
 
-Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do it without asking")]
-Reason = Annotated[str, typer.Option("--reason", help="Why; it is kept on the ledger", metavar="TEXT")]
-WhyNot = Annotated[str | None, typer.Option("--reason", help="Why; it is kept on the ledger", metavar="TEXT")]
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt")]
+Reason = Annotated[str, typer.Option("--reason", help="Reason to record in the audit log", metavar="TEXT")]
+WhyNot = Annotated[str | None, typer.Option("--reason", help="Reason to record in the audit log", metavar="TEXT")]
 """An optional ``--reason``, for commands that change state but do not require one."""
 
 
@@ -196,7 +250,7 @@ def default(group: typer.Typer, *, settings: Sequence[str] = ()) -> Callable[[Ca
                 if value in (None, False, 0, []):
                     continue
                 if name not in ALWAYS and name not in GLOBAL:
-                    ctx.fail(f"{ctx.invoked_subcommand} takes no --{name.replace('_', '-')}")
+                    ctx.fail(f"{ctx.invoked_subcommand} does not accept --{name.replace('_', '-')}")
                 ctx.obj = {**(ctx.obj or {}), name: value}
 
         _take(run, list(own.values()), {**flags, **GLOBAL})
@@ -209,7 +263,7 @@ def check_reason(reason: str) -> None:
     """Raise :class:`InvalidInput` if the reason is blank."""
     if not reason.strip():
         raise InvalidInput(
-            "a reason is required", param="reason", hint="it is kept on the ledger, for whoever asks why"
+            "a reason is required", param="reason", hint="pass --reason TEXT, which is recorded in the audit log"
         )
 
 
@@ -304,7 +358,7 @@ def _run(ctx: typer.Context, session: Session, function: Callable[[], int | None
         return unwritten(out, exc)
     except Exception as exc:
         if isinstance(exc, AttributeError) and type(exc.obj).__module__.startswith(REMOTE):
-            out.error(ConfigError("this command is not there over the API", param="ledger", hint=_NOT_REMOTE))
+            out.error(ConfigError("this command needs direct database access", param="ledger", hint=_NOT_REMOTE))
             return ConfigError.exit_status
         return unexpected(out, exc)
     return status
@@ -318,7 +372,7 @@ def unwritten(out: Output, exc: OSError) -> int:
             "code": "output",
             "message": f"the output could not be written: {exc.strerror}",
             "param": None,
-            "hint": "what the command was to change is changed",
+            "hint": "any changes that the command made have been saved",
         }
     )
     return 1
@@ -339,7 +393,7 @@ def unexpected(out: Output, exc: Exception) -> int:
             "code": "internal",
             "message": f"unexpected {type(exc).__name__}{at}",
             "param": None,
-            "hint": "this is a defect: -v shows the traceback" if out.verbosity < 1 else None,
+            "hint": "this is a bug in redrive; run with -v for the traceback" if out.verbosity < 1 else None,
         }
     )
     if out.verbosity > 0 and out.is_table:

@@ -33,7 +33,7 @@ def served(session: Session) -> Iterator[None]:
     server = Server(beside(Api(app), Console(app)), *place, only=session.settings.is_set("console"))
     try:
         link = app.tokens.link(session.settings.actor, Role.ADMIN)
-        session.out.note(f"console: {server.address}/sign-in/{link} (signs you in once, within the hour)")
+        session.out.note(f"console: {server.address}/sign-in/{link} (single-use link, valid for one hour)")
         yield
     finally:
         server.close()

@@ -37,13 +37,15 @@ def check_address(session: Session, settings: DestinationSettings) -> None:
         if networks:
             listed = [*map(str, policy.allowed_private), *networks]
             wanted.append(f"allowed_private = {listed}".replace("'", '"'))
-        flag = " and --allow-http on this destination" if target.scheme == "http" and not settings.allow_http else ""
+        flag = (
+            " and pass --allow-http for this destination" if target.scheme == "http" and not settings.allow_http else ""
+        )
         hint = exc.hint
         if wanted:
             more = f",{flag}" if flag else ""
-            hint = "\n".join([f"if it is meant, put these lines at the top of redrive.toml{more}:", *wanted])
+            hint = "\n".join([f"to allow this URL, put these lines at the top of redrive.toml{more}:", *wanted])
         elif flag:
-            hint = "if it is meant, give --allow-http for this destination"
+            hint = "to allow this URL, pass --allow-http for this destination"
         raise ForbiddenAddress(exc.message, param=exc.param, hint=hint) from None
 
 
@@ -52,8 +54,8 @@ def warn_of_token(session: Session, url: str) -> None:
     names = [name for name, _ in parse_qsl(urlsplit(url).query, keep_blank_values=True) if is_sensitive(name)]
     if names:
         session.out.warn(
-            f"the URL's parameter {', '.join(dict.fromkeys(names))} looks like a credential, and a URL is stored as "
-            "it is: if the receiver takes it in a header, give --header 'NAME: env:VARIABLE' instead"
+            f"URL parameter {', '.join(dict.fromkeys(names))} looks like a credential, and URLs are stored in plain "
+            "text; if the receiver accepts a header, use --header 'NAME: env:VARIABLE' instead"
         )
 
 
@@ -64,7 +66,7 @@ def warn_of_files(session: Session, settings: DestinationSettings) -> None:
     found = unusable(settings.tls())
     if found is not None:
         setting, code = found
-        advice = "save it as PEM (Base-64)" if code == "not_pem" else "workers need it there, as PEM (Base-64)"
+        advice = "save it as PEM (Base-64)" if code == "not_pem" else "workers need a PEM (Base-64) file at that path"
         session.out.warn(f"{setting} {getattr(settings, setting)} cannot be used on this host ({code}): {advice}")
 
 
@@ -88,16 +90,16 @@ def new_secret(session: Session, path: str | None) -> Iterator[str | None]:
         return
     if session.far is not None:
         raise InvalidInput(
-            "a secret's file is read by the server, and would be made here",
+            "--generate-secret writes a local file, which the API server cannot read",
             param="generate_secret",
-            hint="put the secret where the server is, and name it: --secret env:NAME or --secret file:/path",
+            hint="store the secret on the server, then pass --secret env:NAME or --secret file:/path",
         )
     file = Path(path).absolute()
     try:
         descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     except FileExistsError:
         raise InvalidInput(
-            f"{file} exists already",
+            f"{file} already exists",
             param="generate_secret",
             hint=f"a secret is never overwritten: choose another file, or use it with --secret file:{file}",
         ) from None

@@ -88,9 +88,9 @@ def _at(us: int, now: int) -> str:
 def pause_text(pause: PauseView, names: Mapping[str, str], now: int) -> str:
     """Format a pause: ``destination orders is paused by ada since ... until ...: reason``."""
     what = "everything" if pause.kind == "all" else f"{pause.kind} {names.get(pause.name, pause.name)}"
-    until = "somebody resumes it" if pause.until_at is None else f"{utc(pause.until_at)} ({ago(pause.until_at, now)})"
+    until = "resumed" if pause.until_at is None else f"{utc(pause.until_at)} ({ago(pause.until_at, now)})"
     since = f"{utc(pause.paused_at)} ({ago(pause.paused_at, now)})"
-    age = "; ages stand still" if pause.age == "stop" else ""
+    age = "; expiry is suspended" if pause.age == "stop" else ""
     return f"{what} is paused by {pause.actor} since {since} until {until}: {pause.reason}{age}"
 
 
@@ -115,20 +115,20 @@ def _dead(known: Known) -> tuple[str, str]:
     cause = facts.get("cause", "dead")
     why = f"dead: {cause} after {_of(view)}{_last(known)}"
     if cause == "age_exhausted":
-        why += f"; its age budget ran out {_at(view.deadline_at, known.now)}"
+        why += f"; it reached max_age {_at(view.deadline_at, known.now)}"
     elif not _last(known) and facts.get("category"):
         why += f", {facts['category']}"
     if facts.get("destination_disabled"):
-        why += f"; it answered 410 Gone, which disabled destination {known.target}"
+        why += f"; a 410 Gone response disabled destination {known.target}"
     closed = [entry for entry in known.entries if entry.kind in ("confirmed", "discarded", "corrected")]
     if closed and facts.get("state") == "discarded":
-        return why, f"nothing brings it back: {closed[-1].text}"
+        return why, f"it cannot be replayed: {closed[-1].text}"
     if view.effect == "applied":
         return why, f"{_effect(known)}; close it: redrive dead discard {view.id} --resolved applied"
-    again = f"nothing sends it again by itself; when its cause is mended: redrive replay {view.id}"
+    again = f"no automatic retries remain; fix the cause, then run: redrive replay {view.id}"
     latest = known.entries[-1]
     if latest.kind == "withdrawn":  # The replay that withdrew it may still be resumed.
-        again = f"not attempted again, since {latest.facts['reason']}; what comes next: redrive why {view.id}"
+        again = f"not attempted again ({latest.facts['reason']}); for details: redrive why {view.id}"
     return why, f"{again}; {_effect(known)}"
 
 
@@ -139,8 +139,8 @@ def _effect(known: Known) -> str:
     if confirmed:
         late = _at(confirmed[-1], known.now)
         if webhook:
-            return f"the receiver did confirm it late, {late}: do not send it again"
-        return f"handler {known.view.handler} did report success late, {late}: do not run it again"
+            return f"the receiver confirmed it late, {late}: do not send it again"
+        return f"handler {known.view.handler} reported success late, {late}: do not run it again"
     unsure = effect_of(known.attempts, known.entries).open
     if unsure:
         numbers = ", ".join(f"{generation}.{number}" if generation else str(number) for generation, number in unsure)
@@ -150,15 +150,15 @@ def _effect(known: Known) -> str:
         return f"{which}: check what handler {known.view.handler} did, or rely on its deduplication by delivery ID"
     if webhook or not known.attempts:
         return "no attempt can have taken effect"
-    return f"no attempt can have taken effect, by what handler {known.view.handler} reported"
+    return f"no attempt can have taken effect, according to handler {known.view.handler}"
 
 
 def _waiting(known: Known) -> tuple[str, str]:
     view = known.view
-    ends = f"it is dead-lettered if that is not done by {utc(view.deadline_at)}"
+    ends = f"it will be dead-lettered if still waiting at {utc(view.deadline_at)}"
     if view.hold == "destination_disabled":
         why = f"held: destination {known.target} is disabled, after {_of(view)}{_last(known)}"
-        return why, f"it goes out once it is enabled (redrive destination enable {known.target}); {ends}"
+        return why, f"to send it, enable the destination (redrive destination enable {known.target}); {ends}"
     if view.hold is not None:
         held = [e for e in known.entries if e.kind == "held" and e.facts.get("hold") == view.hold]
         why = f"held by {view.hold}"
@@ -166,28 +166,32 @@ def _waiting(known: Known) -> tuple[str, str]:
             facts, at = held[-1].facts, held[-1].at
             why = f"held by {facts.get('actor')} since {utc(at)} ({ago(at, known.now)}): {facts.get('reason')}"
         why += f", after {_of(view)}{_last(known)}"
-        return why, f"it goes out once it is released (redrive delivery release {view.id}); {ends}"
+        return why, f"to run it, remove the hold (redrive delivery release {view.id}); {ends}"
     if known.paused:
         text = "; ".join(pause_text(pause, known.names, known.now) for pause in known.paused)
         still = any(pause.age == "stop" for pause in known.paused)
-        stays = "its age stands still meanwhile" if still else ends
-        return f"paused: {text}, after {_of(view)}{_last(known)}", f"it goes out once all of that is over; {stays}"
+        stays = "it does not expire while paused" if still else ends
+        return f"paused: {text}, after {_of(view)}{_last(known)}", f"it runs once every pause has ended; {stays}"
     following = view.attempt + 1
     if view.attempt == 0:
-        why = f"waiting: told to wait at no charge{_last(known)}" if _last(known) else "waiting: not attempted yet"
+        why = (
+            f"waiting: postponed without using an attempt{_last(known)}"
+            if _last(known)
+            else "waiting: not attempted yet"
+        )
         if view.deferrals:
-            why += f", put off {plural(view.deferrals, 'time')} at no charge ({view.last_category})"
+            why += f", deferred {plural(view.deferrals, 'time')} ({view.last_category})"
     else:
         why = f"waiting: {_of(view)} failed{_last(known)}"
     if view.available_at > known.now:
         then = f"attempt {following} of {view.max_attempts} is due {_at(view.available_at, known.now)}"
     else:
         since = f"{utc(view.available_at)} ({ago(view.available_at, known.now)})"
-        then = f"attempt {following} of {view.max_attempts} is due since {since}"
+        then = f"attempt {following} of {view.max_attempts} has been due since {since}"
         if known.served is False:
             then += f", and no running worker executes handler {view.handler!r}: start one with redrive up"
         else:
-            then += f"; what it waits for: redrive why {view.id}"
+            then += f"; for the cause: redrive why {view.id}"
     if view.cancel_requested:
         then += "; its cancellation was requested"
     return why, then
@@ -196,15 +200,15 @@ def _waiting(known: Known) -> tuple[str, str]:
 def _leased(known: Known) -> tuple[str, str]:
     view = known.view
     since = f" since {utc(view.started_at)} ({ago(view.started_at, known.now)})" if view.started_at is not None else ""
-    why = f"running: {_of(view)} is open{since} at {view.worker or 'a worker'}"
+    why = f"running: {_of(view)}, in progress{since} on {view.worker or 'a worker'}"
     if view.lease_expires_at is None:
-        return why, "its worker records how it ends"
+        return why, "the worker will record the outcome"
     if view.lease_expires_at <= known.now:
-        lost = f"its lease ran out {_at(view.lease_expires_at, known.now)}"
-        return why, f"{lost}: a running worker's reaper records it as unknown (worker_lost)"
-    then = f"its worker records how it ends; if it is lost, the reaper does from {utc(view.lease_expires_at)}"
+        lost = f"its lease expired {_at(view.lease_expires_at, known.now)}"
+        return why, f"{lost}: a running worker will record the outcome as unknown (worker_lost)"
+    then = f"the worker will record the outcome; if it crashes, the lease expires at {utc(view.lease_expires_at)}"
     if view.cancel_requested:
-        then += "; a cancellation takes effect then, unless the attempt delivers"
+        then += "; the delivery will be cancelled unless this attempt succeeds"
     return why, then
 
 
@@ -212,12 +216,12 @@ def _delivered(known: Known) -> tuple[str, str]:
     view = known.view
     mine = [a for a in known.attempts if a.outcome in ("delivered", "no_op")]
     if not mine:
-        return f"{view.disposition}: after {_of(view)}", "nothing more happens"
+        return f"{view.disposition}: after {_of(view)}", "no action needed"
     last = mine[-1]
     word = "delivered" if view.disposition == "delivered" else "no_op: there was nothing to do"
     shown = f"{word} at attempt {last.number} of {view.max_attempts}"
     shown += f", {reason(last)} from {known.target}" if last.status is not None else f", by {known.target}"
-    return f"{shown} {_at(last.ended_at, known.now)}", "nothing more happens"
+    return f"{shown} {_at(last.ended_at, known.now)}", "no action needed"
 
 
 def _cancelled(known: Known) -> tuple[str, str]:
@@ -228,7 +232,7 @@ def _cancelled(known: Known) -> tuple[str, str]:
         who = f" by {actor}" if actor else ""
         who += f" {_at(ends[-1].at, known.now)}"
         who += f": {why}" if why else ""
-    return f"cancelled{who}, after {_of(known.view)}", "nothing more happens; cancelled work is not redriven"
+    return f"cancelled{who}, after {_of(known.view)}", "a cancelled delivery cannot be replayed"
 
 
 _WHY = {
@@ -283,27 +287,27 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
         others = Count(view.held.count - singly.count, view.held.more or singly.more)
         parts = []
         if others.count:
-            parts.append(f"{others} {'waits' if others == Count(1) else 'wait'} for a disabled destination")
+            parts.append(f"{others} waiting for a disabled destination")
         if singly.count:
             parts.append(f"{singly} {'is' if singly == Count(1) else 'are'} held by an operator")
         asked = "redrive destination list" if others.count else "redrive delivery list --held"
         return f"partly held: {', '.join(parts)}{open_letters} | {asked}"
     if due.count and closed:
-        more = f", and {view.closed_total - 1:,} more closed" if view.closed_total > 1 else ""
+        more = f", and {view.closed_total - 1:,} more blocked" if view.closed_total > 1 else ""
         worst = "stopped" if view.closed[0].kind == "all" else "partly stopped"
         return f"{worst}: {closed[0]}{more}{open_letters} | {_ask(view.closed[0], names)}"
     if due.count:
         return f"working: {due} due{oldest}, {plural(len(view.workers), 'worker')}{open_letters} | {dead_next}"
     live = view.dispositions["waiting"].count + view.dispositions["leased"].count
     if live:
-        waits = f"{view.dispositions['waiting']} waiting for their time, {view.dispositions['leased']} running"
+        waits = f"{view.dispositions['waiting']} scheduled for later, {view.dispositions['leased']} running"
         rest = dead_next if view.workers else "no worker is running; start one: redrive up"
         return f"on time: {waits}{open_letters} | {rest}"
     if dead.count:
-        return f"idle: nothing waits; {letters} | {dead_next}"
+        return f"idle: no pending deliveries; {letters} | {dead_next}"
     if not view.accepted.count:
-        return "empty: nothing was ever accepted | redrive publish or redrive enqueue adds work"
-    return "idle: everything has ended | nothing to do"
+        return "empty: no deliveries yet | add one with redrive publish or redrive enqueue"
+    return "idle: all deliveries have finished | nothing to do"
 
 
 def _ask(view: GateView, names: Mapping[str, str]) -> str:
@@ -318,7 +322,7 @@ def _ask(view: GateView, names: Mapping[str, str]) -> str:
 
 
 def _wait(count: Count) -> str:
-    return f"{counted(count, 'delivery')} {'waits' if count == Count(1) else 'wait'}"
+    return f"{counted(count, 'delivery')} {'is' if count == Count(1) else 'are'} waiting"
 
 
 def _whole(us: int | None) -> int:

@@ -23,36 +23,61 @@ ALL_PAGE: Final = 500
 
 
 def _filter(annotation: Any, name: str, text: str, metavar: str | None = "NAME", **more: Any) -> Any:
-    return Annotated[annotation, typer.Option(name, help=text, metavar=metavar, rich_help_panel="Which", **more)]
+    return Annotated[annotation, typer.Option(name, help=text, metavar=metavar, rich_help_panel="Filters", **more)]
 
 
 COMMON_FILTERS: Mapping[str, Any] = {
-    "tenant": _filter(str | None, "--tenant", "Of this tenant"),
-    "scope": _filter(str | None, "--scope", "Of this scope"),
+    "tenant": _filter(str | None, "--tenant", "Filter by tenant"),
+    "scope": _filter(str | None, "--scope", "Filter by scope, a label within the tenant"),
     "destination": _filter(
         str | None,
         "--destination",
-        "Destination name or ID; - for jobs without one",
+        "Filter by destination name or ID; - selects jobs without one",
         autocompletion=complete_destination,
     ),
-    "handler": _filter(str | None, "--handler", "For this handler", autocompletion=complete_handler),
-    "event_type": _filter(str | None, "--event-type", "Of this event type", "TYPE"),
-    "category": _filter(Category | None, "--category", "Whose last category is this", None, show_choices=False),
-    "since": _filter(str | None, "--since", "From this time on, or this long ago: 2h", "TIME"),
-    "until": _filter(str | None, "--until", "Before this time, or this long ago", "TIME"),
-    "redrive": _filter(str | None, "--redrive", "Brought back by this redrive", "ID"),
-    "ambiguous": _filter(bool | None, "--ambiguous/--not-ambiguous", "Whose effect may exist unconfirmed", None),
+    "handler": _filter(str | None, "--handler", "Filter by handler", autocompletion=complete_handler),
+    "event_type": _filter(str | None, "--event-type", "Filter by event type", "TYPE"),
+    "category": _filter(
+        Category | None,
+        "--category",
+        "Filter by the last outcome category, such as handler_error",
+        None,
+        show_choices=False,
+    ),
+    "since": _filter(str | None, "--since", "Start of the time range: a timestamp, or an age such as 2h", "TIME"),
+    "until": _filter(
+        str | None, "--until", "End of the time range, exclusive: a timestamp, or an age such as 2h", "TIME"
+    ),
+    "redrive": _filter(str | None, "--redrive", "Only deliveries sent by this replay (rdr_...)", "ID"),
+    "ambiguous": _filter(
+        bool | None,
+        "--ambiguous/--not-ambiguous",
+        "Filter by whether an attempt may have taken effect without confirmation",
+        None,
+    ),
 }
 LIST_FILTERS: Mapping[str, Any] = {
     **COMMON_FILTERS,
-    "state": _filter(list[str] | None, "--state", "Standing here: waiting, leased, dead, ...; repeatable", "STATE"),
-    "held": _filter(bool | None, "--held/--not-held", "Held: for a disabled destination, or by an operator", None),
-    "event_id": _filter(str | None, "--event-id", "Of the event with this ID at its producer", "TEXT"),
-    "key": _filter(str | None, "--key", "With this key", "TEXT"),
+    "state": _filter(
+        list[str] | None,
+        "--state",
+        "Filter by state: waiting, leased, delivered, no_op, dead or cancelled; repeatable",
+        "STATE",
+    ),
+    "held": _filter(
+        bool | None,
+        "--held/--not-held",
+        "Filter by whether an operator or a disabled destination holds the delivery",
+        None,
+    ),
+    "event_id": _filter(str | None, "--event-id", "Filter by the event ID that the publisher supplied", "TEXT"),
+    "key": _filter(str | None, "--key", "Filter by idempotency key", "TEXT"),
 }
-After = Annotated[str | None, typer.Option("--after", help="Go on after this cursor", metavar="CURSOR")]
-Limit = Annotated[int, typer.Option("--limit", help="How many at most")]
-All = Annotated[bool, typer.Option("--all", help="Every page, as it is read")]
+After = Annotated[
+    str | None, typer.Option("--after", help="Pagination cursor from the previous page", metavar="CURSOR")
+]
+Limit = Annotated[int, typer.Option("--limit", help="Maximum number of results")]
+All = Annotated[bool, typer.Option("--all", help="List all results, ignoring --limit")]
 
 
 def print_pages(session: Session, pages: Iterator[Any], show: Any, nothing: Callable[[], str]) -> None:
@@ -66,7 +91,7 @@ def print_pages(session: Session, pages: Iterator[Any], show: Any, nothing: Call
     if not found:
         session.out.note(nothing())
     elif cursor is not None:
-        session.out.note(f"there are more: --after {cursor}, or --all")
+        session.out.note(f"for more results, pass --after {cursor}, or --all")
 
 
 def pages(search: Callable[[str | None, int], Any], after: str | None, limit: int, every: bool) -> Iterator[Any]:
@@ -102,7 +127,9 @@ def destination_id(session: Session, name: str | None, tenant: str | None) -> st
     found = [item for item in session.app().destinations.list(tenant=tenant) if item.name == name]
     if len(found) > 1:
         tenants = ", ".join(sorted(item.tenant for item in found))
-        raise InvalidInput(f"tenants {tenants} each have a destination {name!r}", param="tenant", hint="give --tenant")
+        raise InvalidInput(
+            f"tenants {tenants} each have a destination {name!r}", param="tenant", hint="pass --tenant to choose one"
+        )
     return found[0].destination_id if found else name
 
 
@@ -153,4 +180,4 @@ def _state(word: str) -> Disposition:
     with contextlib.suppress(KeyError):
         return Disposition[word.strip().upper()]
     known = ", ".join(item.label for item in Disposition)
-    raise InvalidInput(f"there is no state {word!r}", param="state", hint=f"one of: {known}")
+    raise InvalidInput(f"unknown state {word!r}", param="state", hint=f"one of: {known}")

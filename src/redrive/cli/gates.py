@@ -15,33 +15,39 @@ from redrive.domain.values import check_label, check_slug
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.records import Record
 
-_PANEL: Final = "What it stands over (one of them)"
+_PANEL: Final = "Limit scope (choose one)"
 T = TypeVar("T")
 
 
-def _one(annotation: Any, flag: str, text: str, **more: Any) -> Any:
-    return Annotated[annotation, typer.Option(flag, help=text, rich_help_panel=_PANEL, **more)]
+def _one(annotation: Any, flag: str, text: str, *aliases: str, **more: Any) -> Any:
+    return Annotated[annotation, typer.Option(flag, *aliases, help=text, rich_help_panel=_PANEL, **more)]
 
 
 GATE: Final[Mapping[str, Any]] = {
-    "everything": _one(bool, "--all", "Everything"),
-    "handler": _one(str | None, "--handler", "One handler", metavar="NAME", autocompletion=complete_handler),
+    "everything": _one(bool, "--all", "Apply to all deliveries"),
+    "handler": _one(str | None, "--handler", "Apply to this handler", metavar="NAME", autocompletion=complete_handler),
     "destination": _one(
         str | None,
         "--destination",
-        "One destination: its name or ID",
+        "Apply to this destination, by name or ID",
         metavar="NAME",
         autocompletion=complete_destination,
     ),
-    "tenant": _one(str | None, "--tenant", "One tenant; with --destination, whose destination it is", metavar="NAME"),
-    "credential": _one(str | None, "--credential", "Destinations with this credential scope", metavar="NAME"),
+    "tenant": _one(
+        str | None, "--tenant", "Apply to this tenant; with --destination, the tenant that owns it", metavar="NAME"
+    ),
+    "credential": _one(
+        str | None, "--credential", "Apply to all destinations with this credential scope", metavar="NAME"
+    ),
     "as_is": _one(
         bool,
         "--as-is",
-        "Take the name though nothing is known by it yet; a destination's is then what handlers call their own",
+        "Accept a name that has not been used yet; with --destination, select a job destination instead of a "
+        "webhook destination",
+        "--literal-name",
     ),
 }
-HINT: Final = "give --all, --handler, --destination, --tenant or --credential"
+HINT: Final = "pass one of --all, --handler, --destination, --tenant or --credential"
 
 
 def gate_of(session: Session, options: Mapping[str, Any], *, ahead: bool = False) -> tuple[Gate, bool]:
@@ -58,16 +64,18 @@ def gate_of(session: Session, options: Mapping[str, Any], *, ahead: bool = False
     found, seen = meant.gates[0], meant.seen[0]
     if not seen and not options["as_is"]:
         close = "" if meant.near is None else f"did you mean {meant.near}? "
-        unknown = f"nothing is known of {gate.kind.label} {gate.name!r}"
+        unknown = f"unknown {gate.kind.label} {gate.name!r}"
         if not ahead or gate.kind is GateKind.DESTINATION:
-            own = " (for what handlers call a destination of their own)" if gate.kind is GateKind.DESTINATION else ""
-            hint = f"{close}--as-is takes the name all the same, before its first work comes{own}"
+            own = " (job destinations only)" if gate.kind is GateKind.DESTINATION else ""
+            hint = f"{close}--as-is accepts a name that has no deliveries yet{own}"
             raise NotFound(unknown, param=gate.kind.label, hint=hint)
-        session.out.warn(f"{unknown}: this holds from its first work on. {close}".rstrip())
+        session.out.warn(f"{unknown}: the limit will apply from its first delivery. {close}".rstrip())
     if meant.other and options["as_is"]:
-        session.out.warn(f"only what handlers call {gate.name} is meant; for the webhook destination leave out --as-is")
+        session.out.warn(
+            f"this affects only the job destination {gate.name}; for the webhook destination, omit --as-is"
+        )
     elif meant.other:
-        session.out.warn(f"only the webhook destination {gate.name} is meant; for what handlers call so add --as-is")
+        session.out.warn(f"this affects only the webhook destination {gate.name}; for the job destination, add --as-is")
     return found, seen
 
 
@@ -95,13 +103,13 @@ def _named(options: Mapping[str, Any]) -> Gate:
     if destination is not None and tenant is not None:
         if as_is:
             raise InvalidInput(
-                "what handlers call a destination of their own is the same for every tenant",
+                "a job destination is shared by all tenants, so --tenant cannot select one",
                 param="tenant",
-                hint="leave --tenant out, or --as-is",
+                hint="remove either --tenant or --as-is",
             )
         named.remove("tenant")
     if len(named) != 1:
-        said = "more than one gate is named" if named else "no gate is named"
+        said = "more than one limit scope was selected" if named else "no limit scope was selected"
         raise InvalidInput(said, param="gate", hint=HINT)
     kind = named[0]
     if kind == "everything":

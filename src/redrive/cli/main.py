@@ -21,13 +21,26 @@ from redrive import __version__
 from redrive.cli.command import INTERRUPTED, UNWRITABLE, VALUED, Group, root, silence_stdout, unexpected, unwritten
 from redrive.cli.output import Mode, Output
 
-TEXT = """Webhooks, jobs and cleanup sweeps that survive crashes, stop after a budget, and can be replayed safely.
+TEXT = """Webhooks, jobs and cleanup sweeps with durable retries, a dead-letter queue and safe replay.
 
-Start with: redrive init, then redrive destination add, redrive publish and redrive up."""
+To send a first webhook, run redrive init, redrive destination add, redrive publish and redrive up.
+
+Durations (TIME) have a unit, as in 500ms, 30s, 15m, 2h or 7d. Add --help to any command for its options."""
 
 
 class Root(Group):
     """The top-level group. Reports every failure as a message and an exit code instead of a traceback."""
+
+    def list_commands(self, ctx: Any) -> list[str]:
+        """Return the names of the loaded commands, in the order of the help sections."""
+        return sorted(super().list_commands(ctx), key=list(MODULES).index)
+
+    def get_command(self, ctx: Any, cmd_name: str) -> Any:
+        """Return the named command, labelled with its help section, or None if there is no such command."""
+        found: Any = super().get_command(ctx, cmd_name)
+        if found is not None:
+            found.rich_help_panel = next(title for title, section in _SECTIONS.items() if cmd_name in section)
+        return found
 
     def main(self, args: Sequence[str] | None = None, *rest: Any, **extra: Any) -> Any:
         """Run the command and exit with redrive's exit code. The JSON modes report usage errors as JSON too."""
@@ -94,42 +107,39 @@ Version = Annotated[
     bool, typer.Option("--version", help="Print the version and exit", is_eager=True, callback=_print_version)
 ]
 
-MODULES: Final = {
-    "init": "setup",
-    "migrate": "setup",
-    "check": "setup",
-    "config": "setup",
-    "version": "setup",
-    "up": "worker",
-    "worker": "worker",
-    "enqueue": "enqueue",
-    "publish": "enqueue",
-    "destination": "destination",
-    "schema": "schema",
-    "delivery": "delivery",
-    "schedule": "schedule",
-    "sweep": "sweep",
-    "retention": "retention",
-    "dead": "dead_resolve",
-    "plan": "plan",
-    "release": "release",
-    "envelope": "envelope",
-    "limit": "limit",
-    "audit": "audit",
-    "token": "token",
-    "timeline": "timeline",
-    "pause": "pause",
-    "resume": "pause",
-    "metrics": "metrics",
-    "status": "status",
-    "why": "why",
-    "figures": "why",
-    "doctor": "doctor",
-    "verify": "verify",
-    "purge": "purge",
-    "backup": "backup",
-    "replay": "replay",
+_SECTIONS: Final = {
+    "Set up": {"init": "setup", "migrate": "setup", "check": "setup", "config": "setup", "version": "setup"},
+    "Run workers": {"up": "worker", "worker": "worker"},
+    "Send webhooks and run jobs": {
+        "publish": "enqueue",
+        "destination": "destination",
+        "schema": "schema",
+        "enqueue": "enqueue",
+        "schedule": "schedule",
+    },
+    "Monitor and troubleshoot": {
+        "status": "status",
+        "why": "why",
+        "delivery": "delivery",
+        "timeline": "timeline",
+        "doctor": "doctor",
+        "figures": "why",
+        "metrics": "metrics",
+        "envelope": "envelope",
+    },
+    "Control traffic": {"pause": "pause", "resume": "pause", "limit": "limit"},
+    "Recover dead letters": {"dead": "dead_resolve", "replay": "replay", "plan": "plan", "release": "release"},
+    "Clean up your tables": {"sweep": "sweep", "retention": "retention"},
+    "Administer the ledger": {
+        "token": "token",
+        "audit": "audit",
+        "verify": "verify",
+        "backup": "backup",
+        "purge": "purge",
+    },
 }
+"""The sections of ``--help`` in order, each mapping its commands to their modules."""
+MODULES: Final = {name: module for section in _SECTIONS.values() for name, module in section.items()}
 """The module that implements each top-level command."""
 
 

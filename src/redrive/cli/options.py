@@ -13,10 +13,10 @@ from redrive.domain.policy import Jitter, OnUnknown, Policy
 from redrive.errors import ConfigError, InvalidInput
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
-_WHAT: Final = "What it receives"
-_RETRY: Final = "How it is retried"
-_WIRE: Final = "How it is reached"
-_ANSWER: Final = "What its answers mean"
+_WHAT: Final = "Events and signing"
+_RETRY: Final = "Retry policy"
+_WIRE: Final = "Connection"
+_ANSWER: Final = "Response handling"
 
 
 def _option(annotation: Any, name: str, panel: str, text: str, metavar: str | None = None) -> Any:
@@ -33,48 +33,113 @@ def _many(name: str, panel: str, text: str, metavar: str = "TEXT") -> Any:
 
 OPTIONS: Final[Mapping[str, Any]] = {
     "event_types": _many(
-        "--event-type", _WHAT, "Events it wants: order.paid, order.*, order.** (all if none)", "FILTER"
+        "--event-type",
+        _WHAT,
+        "Event type to subscribe to, such as order.paid, order.* or order.** (default: all)",
+        "FILTER",
     ),
-    "scope": _one("--scope", _WHAT, "A finer owner inside the tenant", "NAME"),
-    "headers": _many("--header", _WHAT, "A header of every request; credentials as 'Name: env:VAR'", "'NAME: VALUE'"),
-    "secrets": _many("--secret", _WHAT, "A signing secret by reference: env:NAME or file:/path", "REF"),
+    "scope": _one(
+        "--scope", _WHAT, "Label within the tenant, such as a project, for deliveries whose event has no scope", "NAME"
+    ),
+    "headers": _many(
+        "--header",
+        _WHAT,
+        "Header to send with every request, with credentials written as 'Name: env:VAR'",
+        "'NAME: VALUE'",
+    ),
+    "secrets": _many("--secret", _WHAT, "Reference to a signing secret: env:NAME or file:/path", "REF"),
     "generate_secret": _one("--generate-secret", _WHAT, "Write a new signing secret to this file and use it", "FILE"),
-    "max_attempts": _option(int, "--max-attempts", _RETRY, "How many attempts, the first included", "N"),
-    "max_age": _one("--max-age", _RETRY, "How long it is tried at all", "TIME"),
-    "base": _one("--base", _RETRY, "The first wait", "TIME"),
-    "factor": _option(float, "--factor", _RETRY, "What each wait is multiplied by", "X"),
-    "cap": _one("--cap", _RETRY, "The longest wait", "TIME"),
-    "floor": _one("--floor", _RETRY, "The shortest wait", "TIME"),
-    "jitter": _option(Jitter, "--jitter", _RETRY, "How waits are spread"),
-    "retry_after_cap": _one("--retry-after-cap", _RETRY, "The longest Retry-After that is obeyed", "TIME"),
-    "on_unknown": _option(OnUnknown, "--unknown", _RETRY, "What follows when the effect may have happened"),
-    "confirm": _one("--confirm", _RETRY, "The confirm function of the application that is asked then", "NAME"),
-    "url": _one("--url", _WIRE, "Where requests go", "URL"),
-    "allow_http": _option(bool, "--allow-http/--no-allow-http", _WIRE, "Plain HTTP (the setting must allow it too)"),
-    "dns": _one("--dns-timeout", _WIRE, "Deadline for its name", "TIME"),
-    "connect": _one("--connect-timeout", _WIRE, "Deadline for the connection", "TIME"),
-    "tls": _one("--tls-timeout", _WIRE, "Deadline for the TLS handshake", "TIME"),
-    "first_byte": _one("--first-byte-timeout", _WIRE, "Deadline for the first byte of the answer", "TIME"),
-    "total": _one("--total-timeout", _WIRE, "Deadline for everything", "TIME"),
-    "ca_file": _one("--ca-file", _WIRE, "Certificate authorities instead of the system's", "PATH"),
-    "client_cert_file": _one("--client-cert-file", _WIRE, "Client certificate", "PATH"),
-    "client_key_file": _one("--client-key-file", _WIRE, "Its key", "PATH"),
-    "proxy": _one("--proxy", _WIRE, "An HTTP proxy that is asked to CONNECT", "HOST:PORT"),
-    "proxy_authorization": _one("--proxy-authorization", _WIRE, "Its credentials, by reference", "REF"),
+    "max_attempts": _option(int, "--max-attempts", _RETRY, "Maximum attempts, including the first (default: 24)", "N"),
+    "max_age": _one(
+        "--max-age",
+        _RETRY,
+        "Age at which an unfinished delivery is dead-lettered (default: 7d for webhooks, 2d for jobs)",
+        "TIME",
+    ),
+    "base": _one("--base", _RETRY, "Delay before the first retry (default: 5s for webhooks, 1s for jobs)", "TIME"),
+    "factor": _option(
+        float, "--factor", _RETRY, "Exponential backoff multiplier (default: 4 for webhooks, 2 for jobs)", "X"
+    ),
+    "cap": _one("--cap", _RETRY, "Maximum retry delay (default: 8h for webhooks, 3h for jobs)", "TIME"),
+    "floor": _one("--floor", _RETRY, "Minimum retry delay (default: 1s for webhooks, 0s for jobs)", "TIME"),
+    "jitter": _option(Jitter, "--jitter", _RETRY, "How retry delays are randomized (default: equal)"),
+    "retry_after_cap": _one("--retry-after-cap", _RETRY, "Maximum Retry-After delay to honour (default: 1d)", "TIME"),
+    "on_unknown": _option(
+        OnUnknown,
+        "--unknown",
+        _RETRY,
+        "Action after an attempt that may have taken effect, such as a timeout (default: retry)",
+    ),
+    "confirm": _one(
+        "--confirm",
+        _RETRY,
+        "Name of the @app.confirm function that checks whether an attempt took effect, for --unknown confirm",
+        "NAME",
+    ),
+    "url": _one("--url", _WIRE, "URL that receives the webhooks", "URL"),
+    "allow_http": _option(
+        bool,
+        "--allow-http/--no-allow-http",
+        _WIRE,
+        "Allow a plain HTTP URL; also requires the allow_http setting (default: off)",
+    ),
+    "dns": _one("--dns-timeout", _WIRE, "DNS lookup timeout (default: 5s)", "TIME"),
+    "connect": _one("--connect-timeout", _WIRE, "TCP connection timeout (default: 5s)", "TIME"),
+    "tls": _one("--tls-timeout", _WIRE, "TLS handshake timeout (default: 5s)", "TIME"),
+    "first_byte": _one("--first-byte-timeout", _WIRE, "Timeout for the first response byte (default: 15s)", "TIME"),
+    "total": _one("--total-timeout", _WIRE, "Timeout for the whole request (default: 30s)", "TIME"),
+    "ca_file": _one("--ca-file", _WIRE, "Absolute path of a PEM CA bundle (default: the system's)", "PATH"),
+    "client_cert_file": _one(
+        "--client-cert-file", _WIRE, "Absolute path of the PEM client certificate for mutual TLS", "PATH"
+    ),
+    "client_key_file": _one(
+        "--client-key-file", _WIRE, "Absolute path of the client certificate's private key", "PATH"
+    ),
+    "proxy": _one("--proxy", _WIRE, "HTTP CONNECT proxy to send requests through", "HOST:PORT"),
+    "proxy_authorization": _one(
+        "--proxy-authorization", _WIRE, "Reference to the proxy's credentials: env:NAME or file:/path", "REF"
+    ),
     "credential_scope": _one(
-        "--credential-scope", _WIRE, "Destinations of one account there: a 429 to one blocks all", "NAME"
+        "--credential-scope",
+        _WIRE,
+        "Name shared by destinations that use one account at the receiver; a 429 from one throttles them all",
+        "NAME",
     ),
     "acknowledge": _one(
-        "--acknowledge", _ANSWER, "Statuses that mean delivered, for example 2xx or 200-204", "STATUSES"
+        "--acknowledge", _ANSWER, "HTTP statuses that count as delivered, such as 200-204 (default: 2xx)", "STATUSES"
     ),
-    "duplicate_status": _option(int, "--duplicate-status", _ANSWER, "A status that means: seen before", "STATUS"),
+    "duplicate_status": _option(
+        int,
+        "--duplicate-status",
+        _ANSWER,
+        "HTTP status with which the receiver reports a duplicate; counts as delivered",
+        "STATUS",
+    ),
     "duplicate_header": _one(
-        "--duplicate-header", _ANSWER, "A header that says so, instead of webhook-duplicate: true", "NAME"
+        "--duplicate-header",
+        _ANSWER,
+        "Response header that reports a duplicate when true (default: webhook-duplicate)",
+        "NAME",
     ),
-    "overrides": _many("--override", _ANSWER, "What a status means, for example 404=retryable", "STATUS=OUTCOME"),
-    "certificate": _one("--certificate", _ANSWER, "What a bad certificate means: permanent or retryable", "OUTCOME"),
-    "excerpt": _option(int, "--excerpt", _ANSWER, "Keep this many redacted characters of a failed answer", "N"),
-    "max_response_body": _option(int, "--max-response-body", _ANSWER, "Read at most this much of an answer", "BYTES"),
+    "overrides": _many(
+        "--override", _ANSWER, "Outcome to assign to an HTTP status, such as 404=retryable", "STATUS=OUTCOME"
+    ),
+    "certificate": _one(
+        "--certificate",
+        _ANSWER,
+        "Outcome of a TLS certificate error: permanent or retryable (default: permanent)",
+        "OUTCOME",
+    ),
+    "excerpt": _option(
+        int,
+        "--excerpt",
+        _ANSWER,
+        "Characters of an error response to store after redaction, up to 1000 (default: 0)",
+        "N",
+    ),
+    "max_response_body": _option(
+        int, "--max-response-body", _ANSWER, "Maximum bytes of a response body to read (default: 65536)", "BYTES"
+    ),
 }
 ADD: Final = {name: option for name, option in OPTIONS.items() if name != "url"}
 
@@ -133,7 +198,9 @@ def _cleared(names: list[str]) -> dict[str, Any]:
         plain = {"header": "headers", "secret": "secrets", "override": "overrides", "event_type": "event_types"}
         chosen = plain.get(name.replace("-", "_"), name.replace("-", "_"))
         if chosen not in known:
-            raise InvalidInput(f"there is no {name!r} to clear", param="clear", hint=f"one of: {', '.join(known)}")
+            raise InvalidInput(
+                f"cannot clear unknown setting {name!r}", param="clear", hint=f"one of: {', '.join(known)}"
+            )
         changes[chosen] = getattr(fresh, chosen)
     return changes
 
@@ -142,7 +209,7 @@ def _header(text: str) -> tuple[str, str]:
     """Parse ``Name: value``. The error omits the text, which may contain a credential."""
     name, colon, value = text.partition(":")
     if not colon:
-        raise InvalidInput("a header is 'Name: value'", param="headers")
+        raise InvalidInput("--header must have the form 'Name: value'", param="headers")
     # Strip only the spaces after the colon, so that header validation sees any other whitespace.
     return name, value.lstrip(" ")
 
@@ -150,5 +217,7 @@ def _header(text: str) -> tuple[str, str]:
 def _override(text: str) -> tuple[str, str]:
     status, equals, outcome = text.partition("=")
     if not equals:
-        raise InvalidInput("an override is STATUS=OUTCOME", param="overrides", hint="for example 404=retryable")
+        raise InvalidInput(
+            "--override must have the form STATUS=OUTCOME", param="overrides", hint="for example 404=retryable"
+        )
     return status.strip(), outcome.strip()

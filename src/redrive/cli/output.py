@@ -239,9 +239,9 @@ class Output:
             return
         if not self.is_table or self.no_input or not sys.stdin.isatty() or not self.err.is_terminal:
             raise NotConfirmed(
-                f"this needs a confirmation: {question}",
+                f"confirmation required: {question}",
                 param="yes",
-                hint="give --yes; nothing was changed",
+                hint="pass --yes to confirm; nothing was changed",
             )
         self.err.print(Text(f"{safe(question)} [y/N] ", style="bold"), end="")
         sys.stderr.flush()

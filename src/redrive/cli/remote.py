@@ -23,8 +23,8 @@ class RemoteApp(Client):
     def __init__(self, settings: Settings) -> None:
         token = os.environ.get("REDRIVE_TOKEN", "").strip()
         if not token:
-            hint = "redrive token create makes one, where the ledger is"
-            raise ConfigError("the API needs a token, in REDRIVE_TOKEN", param="token", hint=hint)
+            hint = "create one on a host with database access: redrive token create --role ROLE"
+            raise ConfigError("REDRIVE_TOKEN must be set to an API token", param="token", hint=hint)
         super().__init__(settings.ledger, token)
         self.max_payload_bytes = settings.max_payload
         self.rejections = Rejections()

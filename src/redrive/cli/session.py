@@ -183,7 +183,7 @@ class Session:
         if here not in sys.path:
             sys.path.insert(0, here)
         where = f"app {name} (from {self.settings.origin('app')})"
-        hint = "give --ledger, --environment and the address settings to work on the ledger without the application"
+        hint = "check --app, or set the ledger, environment and address settings to run without the application"
         try:
             found: Any = importlib.import_module(module_name)
         except ModuleNotFoundError as exc:
@@ -196,7 +196,7 @@ class Session:
             raise ConfigError(
                 f"{where}: importing it raised {type(exc).__name__} at {at}",
                 param="app",
-                hint="-v shows the traceback",
+                hint="run with -v for the traceback",
             ) from exc
         for part in attribute.split("."):
             if not hasattr(found, part):
@@ -220,9 +220,9 @@ def _agreed(settings: Settings, app: Redrive) -> Settings:
         said = getattr(settings, setting)
         if settings.is_set(setting) and not same(said, own):
             raise ConfigError(
-                f"{settings.origin(setting)} says {setting} {shown(said)}, and {name} says {shown(own)}",
+                f"{settings.origin(setting)} sets {setting} {shown(said)}, but {name} uses {shown(own)}",
                 param=setting,
-                hint="they must name the same one: have the application read it from the environment, or remove one",
+                hint="remove one of the two, or have the application read the value from the environment variable",
             )
         if not settings.is_set(setting):
             settings = settings.with_value(setting, own, name)

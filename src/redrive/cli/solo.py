@@ -73,7 +73,7 @@ def _application(hello: dict[str, Any]) -> Any:
         job = app.job_handlers.get(name)
         if job is None or not job.envelope_versions.issuperset(versions):
             raise ConfigError(
-                f"importing {where} makes no handler {name!r} that decodes versions {versions}", param="solo_app"
+                f"importing {where} registers no handler {name!r} that decodes versions {versions}", param="solo_app"
             )
     app.close()
     app.url, app.environment = hello["ledger"], hello["environment"]

@@ -53,9 +53,11 @@ def read_payload(text: str, limit: int, param: str = "payload", hint: str | None
         try:
             body = text.encode("utf-8", "surrogateescape")
         except UnicodeEncodeError:
-            raise InvalidInput(f"the {param} holds a lone surrogate, which is not text", param=param) from None
+            raise InvalidInput(
+                f"the {param} contains a lone surrogate, which is not valid Unicode", param=param
+            ) from None
     if len(body) > limit:
-        raise PayloadTooLarge(f"the {param} is more than the limit of {limit} bytes", param=param, hint=hint)
+        raise PayloadTooLarge(f"the {param} exceeds the limit of {limit} bytes", param=param, hint=hint)
     return body
 
 

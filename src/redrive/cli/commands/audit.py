@@ -21,26 +21,32 @@ from redrive.errors import InvalidInput
 if TYPE_CHECKING:
     from redrive.operations.audit import AuditFilter, Change
 
-group = typer.Typer(help="The audit trail: who changed what, when, why and from where.", no_args_is_help=True)
+group = typer.Typer(help="List, export and verify the audit log.", no_args_is_help=True)
 
 
 def _which(annotation: Any, name: str, text: str, metavar: str = "TEXT") -> Any:
-    return Annotated[annotation, typer.Option(name, help=text, metavar=metavar, rich_help_panel="Which")]
+    return Annotated[annotation, typer.Option(name, help=text, metavar=metavar, rich_help_panel="Filters")]
 
 
 FILTERS: Mapping[str, Any] = {
-    "actor": _which(str | None, "--actor", "By this one", "NAME"),
-    "action": _which(str | None, "--action", "Of this kind: gate.paused, or gate for all that begin so", "NAME"),
-    "target": _which(str | None, "--target", "Done to this destination, tenant, handler or delivery", "NAME"),
-    "text": _which(str | None, "--text", "With this in the actor, the target or the reason"),
-    "source": _which(str | None, "--source", "From here: cli, api, console, library", "NAME"),
+    "actor": _which(str | None, "--actor", "Filter by the user who made the change", "NAME"),
+    "action": _which(
+        str | None, "--action", "Filter by action, such as gate.paused, or by a prefix such as gate", "NAME"
+    ),
+    "target": _which(str | None, "--target", "Filter by the affected destination, tenant, handler or delivery", "NAME"),
+    "text": _which(str | None, "--text", "Search the actor, target and reason for this text"),
+    "source": _which(str | None, "--source", "Filter by source: cli, api, console or library", "NAME"),
     "since": COMMON_FILTERS["since"],
     "until": COMMON_FILTERS["until"],
 }
-Csv = Annotated[bool, typer.Option("--csv", help="CSV for a spreadsheet, instead of JSON lines")]
+Csv = Annotated[bool, typer.Option("--csv", help="Write CSV instead of JSON Lines")]
 Kept = Annotated[
     list[str] | None,
-    typer.Option("--checkpoint", help="A checkpoint, or a file of them; - is stdin; repeatable", metavar="FILE|TEXT"),
+    typer.Option(
+        "--checkpoint",
+        help="Saved checkpoint to verify against: its text, a file, or - for stdin; repeatable",
+        metavar="FILE|TEXT",
+    ),
 ]
 
 _CHECKPOINT: Final = re.compile(r"\s*redrive-audit-\d+\s")
@@ -98,7 +104,7 @@ def export(session: Session, options: dict[str, Any], csv: Csv = False) -> int |
 
     out = session.out
     if csv and not out.is_table:
-        raise InvalidInput("--csv and --output name two formats", param="csv", hint="leave one out")
+        raise InvalidInput("--csv cannot be combined with --output", param="csv", hint="remove one of them")
     entries = session.app().audit.export(_filter(session, options))
     if csv:
         for line in csv_lines(entries):
@@ -127,15 +133,15 @@ def verify(session: Session, checkpoint: Kept = None) -> int | None:
         out.document(report.as_dict())
         return session.status
     if report.ok:
-        held = ", and agrees with the checkpoint" if checkpoint else ""
-        out.line(f"the chain is whole: {plural(report.entries, 'entry')}{held}", style="green")
+        held = ", matching the checkpoint" if checkpoint else ""
+        out.line(f"the audit log is intact: {plural(report.entries, 'entry')}{held}", style="green")
         if not checkpoint:
-            out.note("an end that was cut off is seen only with a checkpoint from before: redrive audit checkpoint")
+            out.note("detecting truncation requires an earlier checkpoint; create one with: redrive audit checkpoint")
         return 0
     for wrong in report.wrong:
         out.line(f"{wrong.how}: {wrong.message}", style="bold red")
     if report.more:
-        out.note(f"{plural(report.more, 'further entry')} after that: not what follows from the one before")
+        out.note(f"{plural(report.more, 'further entry')} also failed verification")
     return session.status
 
 

@@ -10,7 +10,7 @@ import typer
 from redrive.cli.command import command
 from redrive.cli.session import Session
 
-File = Annotated[Path, typer.Argument(help="The copy; it must not be there yet", metavar="FILE")]
+File = Annotated[Path, typer.Argument(help="Path of the backup, which must not exist yet", metavar="FILE")]
 
 
 def register(app: typer.Typer) -> None:

@@ -20,21 +20,31 @@ from redrive.ledger.records import DeadLetterView
 if TYPE_CHECKING:
     from redrive.ledger.queries.search import DeadFilter
 
-group = typer.Typer(help="Dead letters: what was given up on, and why.", no_args_is_help=True)
-_PANEL = "Which"
-Ids = Annotated[list[str] | None, typer.Argument(help="Delivery IDs; or choose dead letters below", metavar="[ID]...")]
+group = typer.Typer(help="Inspect, discard or correct dead letters (failed deliveries).", no_args_is_help=True)
+_PANEL = "Filters"
+Ids = Annotated[
+    list[str] | None, typer.Argument(help="Delivery IDs (dlv_...); omit to select by filters", metavar="[ID]...")
+]
 FILTERS: Mapping[str, Any] = {
     **COMMON_FILTERS,
-    "cause": Annotated[Cause | None, typer.Option("--cause", help="That ended for this", rich_help_panel=_PANEL)],
+    "cause": Annotated[
+        Cause | None, typer.Option("--cause", help="Filter by the reason for dead-lettering", rich_help_panel=_PANEL)
+    ],
     "status": Annotated[
-        int | None, typer.Option("--status", help="Last answered with this: 404", metavar="N", rich_help_panel=_PANEL)
+        int | None,
+        typer.Option(
+            "--status", help="Filter by the last HTTP status, such as 404", metavar="N", rich_help_panel=_PANEL
+        ),
     ],
     "generation": Annotated[
         int | None,
-        typer.Option("--generation", help="Brought back so often before", metavar="N", rich_help_panel=_PANEL),
+        typer.Option(
+            "--generation", help="Filter by the number of earlier replays", metavar="N", rich_help_panel=_PANEL
+        ),
     ],
     "state": Annotated[
-        DeadLetterState | None, typer.Option("--state", help="In this state (open)", rich_help_panel=_PANEL)
+        DeadLetterState | None,
+        typer.Option("--state", help="Filter by dead letter state (default: open)", rich_help_panel=_PANEL),
     ],
 }
 
@@ -91,7 +101,7 @@ def _table(session: Session, items: list[DeadLetterView], names: Mapping[str, st
             why = Text(item.cause, style="red").append(f"\n{safe(last(item))}", style="dim")
             stamp = Text(ago(item.died_at, now)).append(f"\n{utc(item.died_at)}", style="dim")
             rows.append((what, why, item.effect.replace("_", " "), str(item.attempts), stamp))
-        out.table(("DELIVERY", "WHY", "EFFECT", "TRIES", "DIED"), rows, right=("TRIES",))
+        out.table(("DELIVERY", "CAUSE", "EFFECT", "TRIES", "FAILED"), rows, right=("TRIES",))
         return
     # Scripts read columns by position, so add new ones at the end.
     head = (
@@ -165,7 +175,7 @@ def count(session: Session, options: dict[str, Any], deliveries: Ids = None) -> 
         for item in found
     ]
     session.out.table(("COUNT", "DESTINATION", "CAUSE", "LAST", "NEWEST"), rows, right=("COUNT",))
-    session.out.note(f"{plural(total, 'dead letter')} in all; one by one: redrive dead list")
+    session.out.note(f"{plural(total, 'dead letter')} in total; list them with: redrive dead list")
     return 0
 
 

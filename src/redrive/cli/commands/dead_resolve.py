@@ -24,7 +24,7 @@ class Resolved(enum.StrEnum):
 
 
 Settled = Annotated[
-    Resolved | None, typer.Option("--resolved", help="Its receiver has confirmed that the effect is there")
+    Resolved | None, typer.Option("--resolved", help="Record that the receiver confirmed that the delivery took effect")
 ]
 Payload = Annotated[str, typer.Argument(help="The corrected payload: text, @FILE, or - for stdin", metavar="PAYLOAD")]
 
@@ -46,16 +46,18 @@ def discard(
         session,
         {**options, "doubts_settled": False, "generations": None},
         deliveries,
-        what="be closed for good",
+        what="discard",
         example="dead discard dlv_... --reason 'test data'",
     )
     letters = session.app().letters
     seen = letters.look(chosen, actor=session.actor)
     closed, applied = 0, resolved is Resolved.APPLIED
     if seen.count:
-        session.out.confirm(f"close {plural(seen.count, 'dead letter')} for good?", yes=yes)
+        session.out.confirm(f"permanently discard {plural(seen.count, 'dead letter')}?", yes=yes)
         closed = letters.discard(chosen, reason=reason, actor=session.actor, applied=applied, seen=seen)
-    session.out.tell(f"closed {plural(closed, 'dead letter')}" + (": took effect" if applied and closed else ""))
+    session.out.tell(
+        f"discarded {plural(closed, 'dead letter')}" + (" as already applied" if applied and closed else "")
+    )
     return 0
 
 
@@ -65,7 +67,12 @@ def correct(
     payload: Payload,
     reason: Reason,
     doubts_settled: Annotated[
-        bool, typer.Option("--doubts-settled", help="Somebody has checked that no attempt took effect")
+        bool,
+        typer.Option(
+            "--doubts-settled",
+            "--allow-ambiguous",
+            help="Proceed although the original delivery may have taken effect. Check with the receiver first",
+        ),
     ] = False,
 ) -> int | None:
     """Resubmit a dead letter with a corrected payload.

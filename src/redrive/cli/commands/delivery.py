@@ -31,10 +31,8 @@ from redrive.errors import Forbidden
 from redrive.ledger.limits.pauses import Board
 from redrive.ledger.records import DeliveryView
 
-group = typer.Typer(
-    help="Deliveries: find them, read one's history, hold, release or cancel one.", no_args_is_help=True
-)
-Id = Annotated[str, typer.Argument(help="dlv_...", metavar="ID")]
+group = typer.Typer(help="List, inspect, hold or cancel deliveries.", no_args_is_help=True)
+Id = Annotated[str, typer.Argument(help="Delivery ID (dlv_...)", metavar="ID")]
 
 
 def list_(
@@ -109,7 +107,7 @@ def _table(session: Session, items: list[DeliveryView], names: Mapping[str, str]
 
 def _last(view: DeliveryView) -> str:
     """Describe the last outcome, noting if a dead-lettered delivery may have taken effect."""
-    doubt = ", effect in doubt" if view.disposition == "dead" and view.effect == Verdict.IN_DOUBT else ""
+    doubt = ", may have taken effect" if view.disposition == "dead" and view.effect == Verdict.IN_DOUBT else ""
     return f"{last(view)}{doubt}" if view.last_category else ""
 
 
@@ -171,9 +169,7 @@ def known(session: Session, delivery: str) -> Known:
 def show(
     session: Session,
     delivery: Id,
-    payload: Annotated[
-        bool, typer.Option("--payload", help="Print its payload, byte for byte, and nothing else")
-    ] = False,
+    payload: Annotated[bool, typer.Option("--payload", help="Print only the delivery's raw payload")] = False,
 ) -> int | None:
     """Show a delivery's current state."""
     if payload:
@@ -204,7 +200,7 @@ def show(
         ("content type", view.content_type),
     ]
     session.out.facts(pairs)
-    session.out.note(f"its history: redrive delivery timeline {view.id}")
+    session.out.note(f"full history: redrive delivery timeline {view.id}")
     return 0
 
 
@@ -256,7 +252,7 @@ def cancel(session: Session, delivery: Id, reason: Reason, yes: Yes = False) -> 
     elif done:
         session.out.line(f"{view.id} is cancelled")
     else:
-        session.out.line(f"{view.id} is being attempted: it is cancelled when that ends, unless it is delivered")
+        session.out.line(f"{view.id} is being attempted and will be cancelled unless that attempt succeeds")
     return 0
 
 
@@ -265,7 +261,7 @@ def hold(
     delivery: Id,
     reason: Reason,
     wait: Annotated[
-        str, typer.Option("--wait", help="How long to wait for the end of an attempt that is running", metavar="TIME")
+        str, typer.Option("--wait", help="How long to wait for a running attempt to finish", metavar="TIME")
     ] = "0s",
 ) -> int | None:
     """Hold one delivery, so that it is not attempted until you release it.
@@ -279,7 +275,7 @@ def hold(
     if not session.out.is_table:
         session.out.document({"delivery": view.id, "held": True, "deadline_at": view.as_dict()["deadline_at"]})
         return 0
-    session.out.line(f"{view.id} is held; its age runs on until {utc(view.deadline_at)}")
+    session.out.line(f"{view.id} is held; it still expires at {utc(view.deadline_at)}")
     session.out.note(f"undo with: redrive delivery release {view.id} --reason checked")
     return 0
 

@@ -29,9 +29,9 @@ if TYPE_CHECKING:
     from redrive.webhooks.destinations import Destination
     from redrive.webhooks.probe import Tried
 
-group = typer.Typer(help="Destinations: who receives webhooks, and how.", no_args_is_help=True)
+group = typer.Typer(help="Add, test and manage webhook destinations.", no_args_is_help=True)
 Name = Annotated[
-    str, typer.Argument(help="Its name, or its dst_ ID", metavar="NAME", autocompletion=complete_destination)
+    str, typer.Argument(help="Destination name or ID (dst_...)", metavar="NAME", autocompletion=complete_destination)
 ]
 _SETTINGS = ("tenant", "actor", "allowed_private", "allowed_ports")
 
@@ -39,8 +39,8 @@ _SETTINGS = ("tenant", "actor", "allowed_private", "allowed_ports")
 def add(
     session: Session,
     options: dict[str, Any],
-    name: Annotated[str, typer.Argument(help="A name, unique within the tenant", metavar="NAME")],
-    url: Annotated[str, typer.Argument(help="Where requests go", metavar="URL")],
+    name: Annotated[str, typer.Argument(help="Destination name, unique within the tenant", metavar="NAME")],
+    url: Annotated[str, typer.Argument(help="URL that receives the webhooks", metavar="URL")],
     reason: WhyNot = None,
 ) -> int | None:
     """Register a webhook destination.
@@ -71,7 +71,7 @@ def change(
     options: dict[str, Any],
     name: Name,
     clear: Annotated[
-        list[str] | None, typer.Option("--clear", help="Back to the default, for example headers; repeatable")
+        list[str] | None, typer.Option("--clear", help="Setting to reset to its default, such as headers; repeatable")
     ] = None,
     reason: WhyNot = None,
 ) -> int | None:
@@ -105,7 +105,7 @@ def change(
 
 def list_(
     session: Session,
-    every: Annotated[bool, typer.Option("--all-tenants", help="Of every tenant")] = False,
+    every: Annotated[bool, typer.Option("--all-tenants", help="List the destinations of all tenants")] = False,
 ) -> int | None:
     """List the tenant's destinations."""
     found = session.app().destinations.list(tenant=None if every else session.tenant)
@@ -158,14 +158,14 @@ def show(session: Session, name: Name) -> int | None:
             ("paused", pause_text(pause, {found.destination_id: found.name}, session.now()))
             for pause in _paused(session, found)
         ),
-        *(("closed", text) for text in _closed(session, found)),
-        ("where", parse_url(settings.url).origin + "/..."),
-        ("events", ", ".join(settings.event_types) or "* (every one)"),
+        *(("blocked", text) for text in _closed(session, found)),
+        ("url", parse_url(settings.url).origin + "/..."),
+        ("events", ", ".join(settings.event_types) or "* (all)"),
         ("signed with", _secrets(found, session.now())),
         ("headers", "\n".join(f"{key}: {value}" for key, value in settings.headers) or "-"),
         ("attempts", f"{policy.max_attempts}, within {span(policy.max_age)}"),
         (
-            "waits",
+            "backoff",
             f"{span(policy.base)} x {policy.factor:g} up to {span(policy.cap)}, {policy.jitter} jitter"
             + (f", at least {span(policy.floor)}" if policy.floor else ""),
         ),
@@ -175,15 +175,15 @@ def show(session: Session, name: Name) -> int | None:
             f"dns {limits.dns:g} s, connect {limits.connect:g} s, tls {limits.tls:g} s, "
             f"first byte {limits.first_byte:g} s, total {limits.total:g} s",
         ),
-        ("delivered is", settings.acknowledge + "".join(f", {a} is {b}" for a, b in settings.overrides)),
+        ("success statuses", settings.acknowledge + "".join(f", {a} is {b}" for a, b in settings.overrides)),
         ("duplicates", f"{found.receiver_duplicates:,} reported by the receiver"),
         ("added", when(found.created_at, session.now())),
     ]
     extra = {
-        "authorities": settings.ca_file,
+        "CA file": settings.ca_file,
         "client cert": settings.client_cert_file,
         "proxy": settings.proxy,
-        "duplicate is": None if settings.duplicate_status is None else str(settings.duplicate_status),
+        "duplicate status": None if settings.duplicate_status is None else str(settings.duplicate_status),
     }
     session.out.facts([*facts, *((key, value) for key, value in extra.items() if value)])
     return 0
@@ -233,7 +233,7 @@ def _verdict(name: str, tried: Tried) -> str:
         return f"not delivered: {where} after {took}; {sent}. Outcome: {meaning}"
     verdict = f"status {outcome.status} in {took}"
     if tried.delivered:
-        return f"delivered: {name} answered with {verdict}"
+        return f"delivered: {name} responded with {verdict}"
     return f"not delivered: {verdict}, which means {meaning} for {name}"
 
 
@@ -260,14 +260,14 @@ def disable(session: Session, name: Name, reason: Reason, yes: Yes = False) -> i
     registry = session.app().destinations
     found = registry.get(name, tenant=session.tenant)
     check_reason(reason)
-    session.out.confirm(f"disable {found.name} and hold everything that waits for it?", yes=yes)
+    session.out.confirm(f"disable {found.name} and hold its pending deliveries?", yes=yes)
     with session.out.progress("holding") as progress:
         count = registry.disable(
             found.destination_id, reason=reason, tenant=found.tenant, actor=session.actor, progress=progress
         )
     if session.out.is_table:
         session.out.line(f"{found.name} is disabled; {plural(count, 'delivery')} held")
-        session.out.note(f"held work still ages. Undo with: redrive destination enable {found.name}")
+        session.out.note(f"held deliveries can still expire. Undo with: redrive destination enable {found.name}")
     else:
         session.out.document({"destination_id": found.destination_id, "enabled": False, "held": count})
     return 0
@@ -276,11 +276,17 @@ def disable(session: Session, name: Name, reason: Reason, yes: Yes = False) -> i
 def rotate_secret(
     session: Session,
     name: Name,
-    secret: Annotated[str | None, typer.Option("--secret", help="env:NAME or file:/path", metavar="REF")] = None,
-    generate: Annotated[
-        str | None, typer.Option("--generate-secret", help="Write a new one to this file and use it", metavar="FILE")
+    secret: Annotated[
+        str | None,
+        typer.Option("--secret", help="Reference to the new signing secret: env:NAME or file:/path", metavar="REF"),
     ] = None,
-    overlap: Annotated[str, typer.Option("--overlap", help="How long the old ones sign too", metavar="TIME")] = "24h",
+    generate: Annotated[
+        str | None,
+        typer.Option("--generate-secret", help="Write a new signing secret to this file and use it", metavar="FILE"),
+    ] = None,
+    overlap: Annotated[
+        str, typer.Option("--overlap", help="How long to keep signing with the old secrets too", metavar="TIME")
+    ] = "24h",
     reason: WhyNot = None,
 ) -> int | None:
     """Rotate a destination's signing secret.
@@ -290,7 +296,7 @@ def rotate_secret(
     Example: redrive destination rotate-secret orders --secret env:ORDERS_SECRET_2
     """
     if (secret is None) is (generate is None):
-        raise InvalidInput("give one of --secret and --generate-secret", param="secret")
+        raise InvalidInput("pass exactly one of --secret and --generate-secret", param="secret")
     registry = session.app().destinations
     overlap_us = duration_us(overlap, "overlap")
     found = registry.get(name, tenant=session.tenant)
@@ -303,7 +309,7 @@ def rotate_secret(
             actor=session.actor,
             reason=reason,
         )
-    _print(session, made, f"{made.name} signs with {made.settings.secrets[0].ref}; the old secrets sign for {overlap}")
+    _print(session, made, f"{made.name} signs with {made.settings.secrets[0].ref}; the old secrets expire in {overlap}")
     _secret_note(session, {"generate_secret": generate})
     return 0
 
@@ -327,7 +333,7 @@ def _secrets(found: Destination, now: int) -> str:
 def _secret_note(session: Session, options: Mapping[str, Any]) -> None:
     if options.get("generate_secret"):
         file = Path(options["generate_secret"]).absolute()
-        session.out.note(f"the signing secret is in {file} (mode 0600); the receiver verifies with the same one")
+        session.out.note(f"the signing secret is in {file} (mode 0600); the receiver needs it to verify signatures")
 
 
 command(group, "add", settings=_SETTINGS, options=ADD)(add)

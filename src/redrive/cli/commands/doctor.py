@@ -22,23 +22,29 @@ _TOLD: Final = 20
 """Maximum number of findings in text output. JSON output has all of them."""
 Log = Annotated[
     str | None,
-    typer.Option("--from", help="Another queue's log: CSV, JSON or JSON Lines; - is stdin", metavar="FILE"),
+    typer.Option(
+        "--from", help="Log of another queue to analyse, as CSV, JSON or JSON Lines; - for stdin", metavar="FILE"
+    ),
 ]
 Whose = Annotated[
     str | None,
     typer.Option(
-        "--queue", help="Whose log: bullmq, celery, sidekiq, sqs, columns (told by its columns)", metavar="NAME"
+        "--queue",
+        help="Format of the log: bullmq, celery, sidekiq, sqs, or columns for a generic log (default: detected)",
+        metavar="NAME",
     ),
 ]
 Columns = Annotated[
     list[str] | None,
     typer.Option(
-        "--column", help="What the log calls a column, for example id=job_ref; repeatable", metavar="NAME=THEIRS"
+        "--column", help="Map a field to a column of the log, such as id=job_ref; repeatable", metavar="NAME=THEIRS"
     ),
 ]
 DayFirst = Annotated[
     bool | None,
-    typer.Option("--day-first/--month-first", help="How dates like 03/04/2026 are meant", show_default=False),
+    typer.Option(
+        "--day-first/--month-first", help="How to read ambiguous dates such as 03/04/2026", show_default=False
+    ),
 ]
 
 
@@ -59,7 +65,7 @@ def doctor(
     """
     if log is None:
         if queue or column or day_first is not None:
-            raise InvalidInput("these options are about a log: name it with --from", param="from")
+            raise InvalidInput("--queue, --column, --day-first and --month-first require --from", param="from")
         diagnosis = session.examine()
     else:
         from redrive.doctor.diagnosis import examine
@@ -78,7 +84,7 @@ def _reader(queue: str | None, columns: Sequence[str], day_first: bool | None) -
     from redrive.doctor.queues import Queue, Reader
 
     if queue is not None and queue not in list(Queue):
-        raise InvalidInput(f"queue is none of {', '.join(Queue)}", param="queue")
+        raise InvalidInput(f"queue must be one of {', '.join(Queue)}", param="queue")
     pairs = [pair.partition("=") for pair in columns]
     if wrong := [name for name, mark, theirs in pairs if not (name and mark and theirs)]:
         raise InvalidInput(
@@ -95,7 +101,7 @@ def _read(name: str) -> bytes:
         raise InvalidInput(
             f"{name} is larger than {MAX_BYTES >> 20} MiB",
             param="from",
-            hint="cut out a day, or the entries of one queue",
+            hint="reduce the log to one day or one queue",
         )
     return data
 
@@ -123,7 +129,7 @@ def _tell(session: Session, diagnosis: Diagnosis, *, own: bool) -> None:
     if len(diagnosis.suspects) > _TOLD:
         out.note(f"and {len(diagnosis.suspects) - _TOLD:,} more with fewer attempts: -o json has them all")
     if not diagnosis.suspects:
-        out.line("nothing suspicious: every delivery kept to one budget", style="bold")
+        out.line("nothing suspicious: no delivery had its retry budget reset", style="bold")
     for note in diagnosis.notes:
         out.note(f"note: {note}")
 

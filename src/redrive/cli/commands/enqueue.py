@@ -23,8 +23,13 @@ from redrive.domain.policy import JOBS, Policy
 from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput, PayloadInvalid, RedriveError, UnknownHandler
 
-Scope = Annotated[str | None, typer.Option("--scope", help="A finer owner inside the tenant", metavar="NAME")]
-_HANDLER = typer.Argument(help="The handler's name", metavar="HANDLER", autocompletion=complete_handler)
+Scope = Annotated[
+    str | None,
+    typer.Option("--scope", help="Label for grouping deliveries within the tenant, such as a project", metavar="NAME"),
+]
+_HANDLER = typer.Argument(
+    help="Name of the handler that runs the job", metavar="HANDLER", autocompletion=complete_handler
+)
 
 
 def register(app: typer.Typer) -> None:
@@ -37,29 +42,47 @@ def enqueue(
     session: Session,
     options: dict[str, Any],
     handler: Annotated[str, _HANDLER],
-    payload: Annotated[str, typer.Argument(help="JSON, @FILE, or - for stdin", metavar="JSON")] = "null",
+    payload: Annotated[str, typer.Argument(help="Job payload: JSON, @FILE, or - for stdin", metavar="JSON")] = "null",
     key: Annotated[
         list[str] | None,
-        typer.Option("--key", help="The work's own identity; repeat it for a key of several parts", metavar="TEXT"),
+        typer.Option("--key", help="Idempotency key, such as an order ID; repeat for a composite key", metavar="TEXT"),
     ] = None,
     key_json: Annotated[
-        str | None, typer.Option("--key-json", help="As --key, with JSON's types: 5 is not '5'", metavar="JSON")
+        str | None,
+        typer.Option(
+            "--key-json",
+            help="Idempotency key as JSON, for keys that are not strings, such as the number 5",
+            metavar="JSON",
+        ),
     ] = None,
-    unique: Annotated[bool, typer.Option("--unique", help="It has none: every call is new work")] = False,
+    unique: Annotated[bool, typer.Option("--unique", help="Skip deduplication and always create a new job")] = False,
     scope: Scope = None,
     destination: Annotated[
-        str, typer.Option("--destination", help="What must be protected from us", metavar="NAME")
+        str,
+        typer.Option(
+            "--destination",
+            help="Service that this job calls, used for rate limits and the circuit breaker",
+            metavar="NAME",
+        ),
     ] = "",
-    delay: Annotated[str | None, typer.Option("--delay", help="Not before this long, for example 15m")] = None,
-    at: Annotated[str | None, typer.Option("--at", help="Not before this time, for example 2026-08-21T02:00Z")] = None,
+    delay: Annotated[
+        str | None, typer.Option("--delay", help="Delay before the first attempt, such as 15m (default: none)")
+    ] = None,
+    at: Annotated[
+        str | None, typer.Option("--at", help="Earliest time to run the job, such as 2026-08-21T02:00Z (default: now)")
+    ] = None,
     priority: Annotated[
-        int, typer.Option("--priority", help="0 (first) to 3, among the work of one handler; handlers take turns")
+        int, typer.Option("--priority", help="Priority among this handler's jobs, from 0 (highest) to 3")
     ] = 2,
     allow_unknown: Annotated[
-        bool, typer.Option("--allow-unknown", help="Another application has the handler; say how it is retried too")
+        bool,
+        typer.Option(
+            "--allow-unknown",
+            help="Allow a handler defined in another application; requires retry options or --default-policy",
+        ),
     ] = False,
     default_policy: Annotated[
-        bool, typer.Option("--default-policy", help="Retry as the default of jobs says, not as the handler does")
+        bool, typer.Option("--default-policy", help="Use the default retry policy for jobs instead of the handler's")
     ] = False,
 ) -> int | None:
     """Enqueue a job.
@@ -72,9 +95,9 @@ def enqueue(
     given = [bool(key), key_json is not None, unique]
     if sum(given) != 1:
         raise InvalidInput(
-            "say what the work is: give one of --key, --key-json and --unique",
+            "pass exactly one of --key, --key-json and --unique",
             param="key",
-            hint="with a key, enqueuing the same work twice is one delivery; --unique makes each call new work",
+            hint="an idempotency key prevents duplicate jobs; --unique always creates a new job",
         )
     identity: Any = UNIQUE
     if key:
@@ -105,13 +128,13 @@ def enqueue(
         )
     except UnknownHandler as exc:
         raise UnknownHandler(
-            f"there is no handler {handler!r} here",
+            f"unknown handler {handler!r}",
             param="handler",
             hint=_handler_hint(session, list(app.job_handlers)),
         ) from exc
     except InvalidInput as exc:
         if exc.param == "policy" and policy is None:
-            exc.hint = "say how it is retried, for example --max-attempts 5 --unknown hold, or give --default-policy"
+            exc.hint = "pass retry options, such as --max-attempts 5 --unknown hold, or --default-policy"
         raise
     over = _ceilings(session, [job.delivery_id]) if job.created else []
     if not session.out.is_table:
@@ -120,8 +143,8 @@ def enqueue(
     if job.created:
         session.out.line(f"{job.delivery_id} accepted{_over(over)}")
     else:
-        session.out.line(f"{job.delivery_id} is there already, with the same payload; nothing was added")
-    session.out.note(f"see what becomes of it: redrive delivery timeline {job.delivery_id}")
+        session.out.line(f"{job.delivery_id} already exists with the same payload; nothing was added")
+    session.out.note(f"track it with: redrive delivery timeline {job.delivery_id}")
     return 0
 
 
@@ -138,14 +161,17 @@ def _ceilings(session: Session, deliveries: Sequence[str]) -> list[str] | None:
 
 def _over(gates: list[str] | None) -> str:
     """Format a suffix that names the exceeded queue depth limits, if any."""
-    return f" over the ceiling of {' and '.join(gates)}" if gates else ""
+    return f" over the queue depth limit of {' and '.join(gates)}" if gates else ""
 
 
 def _handler_hint(session: Session, handlers: list[str]) -> str:
     if session.settings.app is None:
-        return "name the application that has it with --app MODULE:ATTR, or give --allow-unknown and a policy"
+        return "load your application with --app MODULE:ATTR, or pass --allow-unknown and a retry policy"
     known = ", ".join(sorted(handlers)) or "none"
-    return f"{session.settings.app} has: {known}. If another application executes it, give --allow-unknown and a policy"
+    return (
+        f"{session.settings.app} has: {known}. For another application's handler, pass --allow-unknown and a "
+        "retry policy"
+    )
 
 
 def _key_of(text: str, param: str) -> Any:
@@ -166,10 +192,10 @@ def _refuse_look_alike(session: Session, key: Any, param: str, identities: Calla
         return
     flag = f"--{param.replace('_', '-')}"
     raise InvalidInput(
-        f"{flag} is the text {_json_of(key)}, and the ledger has {_json_of(found)}: that is other work, which would be "
-        "done again",
+        f"{flag} is the string {_json_of(key)}, but the ledger has {_json_of(found)}; keys of different types are not "
+        "deduplicated, so the work would run again",
         param=param,
-        hint=f"for what is there, give {flag}-json {shlex.quote(_json_of(found))}; for the text, "
+        hint=f"to match the existing key, pass {flag}-json {shlex.quote(_json_of(found))}; to use the string, pass "
         f"{flag}-json {shlex.quote(_json_of(key))}",
     )
 
@@ -197,20 +223,26 @@ def _json_of(key: Any) -> str:
 
 def publish(
     session: Session,
-    event_type: Annotated[str, typer.Argument(help="For example order.paid", metavar="EVENT_TYPE")],
+    event_type: Annotated[str, typer.Argument(help="Event type, such as order.paid", metavar="EVENT_TYPE")],
     payload: Annotated[
-        str, typer.Argument(help="The payload, @FILE, or - for stdin; sent byte for byte", metavar="PAYLOAD")
+        str,
+        typer.Argument(help="Event payload, sent without reformatting: text, @FILE, or - for stdin", metavar="PAYLOAD"),
     ] = "{}",
     event_id: Annotated[
-        str | None, typer.Option("--event-id", help="The event's own ID at its producer", metavar="TEXT")
+        str | None,
+        typer.Option("--event-id", help="Your ID for the event, used as its idempotency key", metavar="TEXT"),
     ] = None,
     event_id_json: Annotated[
         str | None,
-        typer.Option("--event-id-json", help="As --event-id, with JSON's types: 5 is not '5'", metavar="JSON"),
+        typer.Option(
+            "--event-id-json",
+            help="Event ID as JSON, for IDs that are not strings, such as the number 5",
+            metavar="JSON",
+        ),
     ] = None,
-    unique: Annotated[bool, typer.Option("--unique", help="It has none: every call is a new event")] = False,
+    unique: Annotated[bool, typer.Option("--unique", help="Skip deduplication and always create a new event")] = False,
     scope: Scope = None,
-    content_type: Annotated[str, typer.Option("--content-type", help="What the payload is")] = "application/json",
+    content_type: Annotated[str, typer.Option("--content-type", help="Media type of the payload")] = "application/json",
 ) -> int | None:
     """Publish an event to subscribed webhook destinations.
 
@@ -221,9 +253,9 @@ def publish(
     """
     if sum((event_id is not None, event_id_json is not None, unique)) != 1:
         raise InvalidInput(
-            "say which event it is: give one of --event-id, --event-id-json and --unique",
+            "pass exactly one of --event-id, --event-id-json and --unique",
             param="event_id",
-            hint="with an ID, publishing the same event twice is one event; --unique makes each call a new one",
+            hint="an event ID prevents duplicate events; --unique always creates a new event",
         )
     identity: Any = UNIQUE
     if event_id_json is not None:
@@ -247,7 +279,7 @@ def publish(
     except RedriveError as exc:
         plain = content_type == "application/json" and not looks_like_json(body)
         if exc.code == "payload_invalid" and exc.hint is None and plain:
-            exc.hint = "for a payload that is not JSON say what it is, for example --content-type text/plain"
+            exc.hint = "if the payload is not JSON, pass its media type, such as --content-type text/plain"
         raise
     over = _ceilings(session, done.deliveries) if done.created else []
     if not session.out.is_table:
@@ -259,7 +291,7 @@ def publish(
         session.out.line(f"{done.event_id} published: {plural(len(done.deliveries), 'delivery')}{accepted}")
     else:
         # Duplicates are counted per delivery, so an event with three destinations counts three times.
-        again = f" ({plural(len(done.deliveries), 'delivery')} repeated)" if done.deliveries else ""
+        again = f" ({plural(len(done.deliveries), 'delivery')} deduplicated)" if done.deliveries else ""
         session.out.line(f"{done.event_id} was published before, with the same payload; nothing was added{again}")
     for delivery in done.deliveries:
         session.out.line(f"  {delivery}")
@@ -269,5 +301,5 @@ def publish(
             "nothing is sent. See: redrive destination list"
         )
     else:
-        session.out.note(f"see what becomes of it: redrive delivery timeline {done.deliveries[0]}")
+        session.out.note(f"track it with: redrive delivery timeline {done.deliveries[0]}")
     return 0

@@ -12,7 +12,7 @@ from redrive.cli.output import ago, plural
 from redrive.cli.session import Session
 from redrive.ledger.stats.fleet import Envelopes, EnvelopeView
 
-group = typer.Typer(help="Envelope versions: which ones live work has, and who decodes them.", no_args_is_help=True)
+group = typer.Typer(help="Show the payload versions in use and the workers that decode them.", no_args_is_help=True)
 
 
 def list_(session: Session) -> int | None:
@@ -28,16 +28,16 @@ def list_(session: Session) -> int | None:
         out.records(shown.pop("items"), shown)
         return 0
     if not view.items:
-        out.note("no delivery is live, and no worker is running")
+        out.note("there are no unfinished deliveries, and no worker is running")
         return 0
     pauses = session.operations.pausing.board().pauses
     paused = {pause.name for pause in pauses if pause.kind in ("all", "handler")}  # "" is the global pause.
     head = ("HANDLER", "ENVELOPE", "POLICY", "WAITING", "LEASED", "HELD", "OLDEST", "DECODED BY")
     out.table(head, [_row(item, paused, view.now_at) for item in view.items], right=("WAITING", "LEASED", "HELD"))
     if not view.complete:
-        out.warn("there is more live work than was looked at: versions may be missing from this list")
+        out.warn("too many unfinished deliveries to scan: versions may be missing from this list")
     elif spare := _spare(view):
-        out.note(f"no live delivery needs these decoders: {', '.join(spare)}; dead letters may, if they are redriven")
+        out.note(f"no unfinished delivery needs these decoders: {', '.join(spare)}; replayed dead letters still might")
     return 0
 
 

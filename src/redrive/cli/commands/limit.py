@@ -16,25 +16,43 @@ from redrive.errors import InvalidInput
 if TYPE_CHECKING:
     from redrive.ledger.limits.gates import GateView
 
-group = typer.Typer(help="Limits: how fast, and how much at once. They hold for the whole fleet.", no_args_is_help=True)
+group = typer.Typer(help="Manage rate, concurrency and queue depth limits.", no_args_is_help=True)
 
 
 def set_(
     session: Session,
     options: dict[str, Any],
-    rate: Annotated[str | None, typer.Option("--rate", help="Attempts in a time: 5/s, 100/min, 30/10s")] = None,
+    rate: Annotated[
+        str | None, typer.Option("--rate", help="Maximum rate of attempts, such as 5/s, 100/min or 30/10s")
+    ] = None,
     burst: Annotated[
-        str | None, typer.Option("--burst", help="How many of them may start at once", metavar="N")
+        str | None,
+        typer.Option(
+            "--burst",
+            help="Attempts that may start at once under --rate (default: 0.1 seconds' worth, at least 1)",
+            metavar="N",
+        ),
     ] = None,
     concurrency: Annotated[
-        str | None, typer.Option("--concurrency", help="Attempts at once, fleet-wide", metavar="N")
+        str | None, typer.Option("--concurrency", help="Maximum concurrent attempts across all workers", metavar="N")
     ] = None,
     weight: Annotated[
-        str | None, typer.Option("--weight", help="A tenant's share among tenants (1)", metavar="N")
+        str | None,
+        typer.Option(
+            "--weight", help="The tenant's share of capacity relative to other tenants (default: 1)", metavar="N"
+        ),
     ] = None,
-    max_waiting: Annotated[str | None, typer.Option("--max-waiting", help="How much may wait", metavar="N")] = None,
+    max_waiting: Annotated[
+        str | None, typer.Option("--max-waiting", help="Maximum number of waiting deliveries", metavar="N")
+    ] = None,
     when_full: Annotated[
-        str | None, typer.Option("--when-full", help="An enqueue over that: refuse or flag", metavar="WHAT")
+        str | None,
+        typer.Option(
+            "--when-full",
+            help="Action when --max-waiting is exceeded: refuse new deliveries, or accept and flag them "
+            "(default: refuse)",
+            metavar="ACTION",
+        ),
     ] = None,
     reason: WhyNot = None,
 ) -> int | None:
@@ -57,7 +75,7 @@ def set_(
     if when_full is not None:
         words = {when.label: when for when in WhenFull}
         if when_full not in words:
-            raise InvalidInput("--when-full is refuse or flag", param="when_full")
+            raise InvalidInput("--when-full must be refuse or flag", param="when_full")
         changes["when_full"] = words[when_full]
     made = session.app().limits.set(gate, reason=reason, actor=session.actor, **changes)
     if not session.out.is_table:
@@ -103,7 +121,7 @@ def list_(session: Session) -> int | None:
         session.out.records(gates_json(session, found))
         return 0
     if not found:
-        session.out.note("nothing is limited; set a limit with: redrive limit set --help")
+        session.out.note("no limits are set; see: redrive limit set --help")
         return 0
     names = _names(session)
     rows: list[list[Cell]] = [
@@ -153,7 +171,7 @@ def _use(item: GateView) -> str:
     if item.burst is not None and item.tokens is not None:
         said.append(f"{item.burst - item.tokens} of {item.burst} tokens")
     if item.concurrency is not None:
-        said.append(f"{item.in_use} of {item.concurrency} places")
+        said.append(f"{item.in_use} of {item.concurrency} running")
     return ", ".join(said) or "-"
 
 

@@ -14,7 +14,9 @@ from redrive.errors import InvalidInput
 
 Listen = Annotated[
     str | None,
-    typer.Option("--listen", help="Answer Prometheus there, until stopped: 127.0.0.1:9464", metavar="HOST:PORT"),
+    typer.Option(
+        "--listen", help="Serve metrics over HTTP at this address, such as 127.0.0.1:9464", metavar="HOST:PORT"
+    ),
 ]
 
 
@@ -58,5 +60,5 @@ def _address(text: str) -> tuple[str, int]:
     """Parse ``127.0.0.1:9464``, ``[::1]:9464`` or a bare port, which binds to loopback."""
     host, _, port = text.rpartition(":")
     if not port.isascii() or not port.isdigit() or int(port) > 65535:
-        raise InvalidInput("listen is not HOST:PORT", param="listen", hint="for example 127.0.0.1:9464")
+        raise InvalidInput("listen must have the form HOST:PORT", param="listen", hint="for example 127.0.0.1:9464")
     return host.strip("[]") or "127.0.0.1", int(port)

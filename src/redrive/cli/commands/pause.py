@@ -35,13 +35,15 @@ def pause(
     options: dict[str, Any],
     reason: Reason,
     lasts: Annotated[
-        str | None, typer.Option("--for", help="How long: 30m, 2h (until it is resumed)", metavar="TIME")
+        str | None,
+        typer.Option("--for", help="Duration of the pause, such as 30m (default: until resumed)", metavar="TIME"),
     ] = None,
     age: Annotated[
-        Age, typer.Option("--age", help="Whether the age budgets of what waits run on, or stand still")
+        Age,
+        typer.Option("--age", help="Whether paused time counts towards a delivery's maximum age (run) or not (stop)"),
     ] = Age.RUN,
     replace: Annotated[
-        bool, typer.Option("--replace", help="Take the place of the pause in force; nothing starts in between")
+        bool, typer.Option("--replace", help="Atomically replace the existing pause on this scope")
     ] = False,
 ) -> int | None:
     """Pause all deliveries, or those of one scope.
@@ -65,7 +67,7 @@ def pause(
         return 0
     session.out.line(pause_text(made, session.operations.naming.labels(), made.paused_at))
     named = gate_options(made.kind, made.name, session.operations.destination_names())
-    session.out.note(f"what is running runs to its end. Undo with: redrive resume {named} --reason over")
+    session.out.note(f"running attempts will finish. Undo with: redrive resume {named} --reason over")
     return 0
 
 
@@ -74,7 +76,10 @@ def resume(
     options: dict[str, Any],
     reason: WhyNot = None,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Count what waits there and may have taken effect, and resume nothing")
+        bool,
+        typer.Option(
+            "--dry-run", help="Count the paused deliveries that may already have taken effect, without resuming"
+        ),
     ] = False,
 ) -> int | None:
     """Resume paused deliveries.
@@ -94,7 +99,7 @@ def resume(
 
     if dry_run:
         gate, doubted = at_gate(session, options, in_doubt)
-        _tell_doubts(session, gate, doubted, "goes out again once it is resumed")
+        _tell_doubts(session, gate, doubted, "will be retried when you resume")
         return 0
     check_reason(reason or "")
 
@@ -102,7 +107,7 @@ def resume(
         doubted = in_doubt(one)  # Count before workers can start them.
         return pausing.resume(one, reason=reason or "", actor=session.actor, progress=progress), doubted
 
-    with session.out.progress("giving ages back") as progress:
+    with session.out.progress("extending deadlines") as progress:
         gate, (ended, doubted) = at_gate(session, options, end)
     if not session.out.is_table:
         session.out.document({**gate_json(session, ended), "in_doubt": _doubts_json(doubted)})
@@ -110,12 +115,12 @@ def resume(
     names = session.operations.naming.labels()
     session.out.line(f"{gate_text(ended.kind, ended.name, names)} is not paused any more")
     if doubted is None or doubted.count or doubted.more:
-        _tell_doubts(session, gate, doubted, "goes out again now")
+        _tell_doubts(session, gate, doubted, "will now be retried")
     left = pausing.board().pauses
     if left and gate != Gate(GateKind.ALL) and any(one.kind == "all" for one in left):
         session.out.warn("everything is still paused: redrive resume --all --reason over")
     elif left:
-        session.out.note(f"{plural(len(left), 'pause')} in force: redrive status")
+        session.out.note(f"{plural(len(left), 'pause')} still active; see: redrive status")
     return 0
 
 
@@ -129,15 +134,15 @@ def _tell_doubts(session: Session, gate: Gate, doubted: Count | None, then: str)
         session.out.document({"in_doubt": _doubts_json(doubted)})
         return
     if doubted is None:
-        session.out.line("how much of what waits there may have taken effect already is not known")
+        session.out.line("the number of waiting deliveries that may already have taken effect is not known")
         return
     if not doubted.count and not doubted.more:
-        session.out.line("nothing that waits there may have taken effect already")
+        session.out.line("no waiting delivery in this scope has an ambiguous outcome")
         return
     named = ""
     if gate.kind in (GateKind.DESTINATION, GateKind.TENANT, GateKind.HANDLER):
         named = " " + gate_options(gate.kind.label, gate.name, session.operations.destination_names())
     session.out.warn(
-        f"{doubted} of what waits there may have taken effect already, and {then}; "
-        f"see which: redrive delivery list --state waiting --ambiguous{named}"
+        f"{doubted} of the waiting deliveries may already have taken effect and {then}; list them with: redrive "
+        f"delivery list --state waiting --ambiguous{named}"
     )

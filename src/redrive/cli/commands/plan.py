@@ -30,8 +30,11 @@ from redrive.domain.release import State
 from redrive.domain.values import utc_us
 from redrive.ledger.records import span
 
-group = typer.Typer(help="Plans to bring dead deliveries back: create, approve, reject.", no_args_is_help=True)
-Digest = Annotated[str | None, typer.Option("--digest", help="What was looked at, or its beginning", metavar="SHA256")]
+group = typer.Typer(help="Create, review and approve replay plans.", no_args_is_help=True)
+Digest = Annotated[
+    str | None,
+    typer.Option("--digest", help="Approve only if the plan has this digest or digest prefix", metavar="SHA256"),
+]
 
 
 def create(session: Session, options: dict[str, Any], deliveries: Ids = None, reason: Mended = None) -> int | None:
@@ -50,7 +53,7 @@ def create(session: Session, options: dict[str, Any], deliveries: Ids = None, re
         show_sample(session, found.sample)
     if reason is None:
         if session.out.is_table:
-            session.out.note("nothing was planned: give --reason, which says what was mended")
+            session.out.note("preview only; pass --reason to create the plan")
         else:
             session.out.document(found.as_dict())
         return 0
@@ -61,13 +64,14 @@ def create(session: Session, options: dict[str, Any], deliveries: Ids = None, re
         return 0
     session.out.line(sentence(view, session.now()), style="bold")
     if view.awaits_approval:
-        session.out.note(f"another person approves it: redrive plan approve {view.id} --reason ...")
-    session.out.note(f"release it{' then' if view.awaits_approval else ''}: redrive release start {view.id}")
+        session.out.note(f"a second person must approve it: redrive plan approve {view.id} --reason ...")
+    session.out.note(f"start it{' after approval' if view.awaits_approval else ''}: redrive release start {view.id}")
     return 0
 
 
 def list_(
-    session: Session, limit: Annotated[int, typer.Option("--limit", help="How many", min=1, max=1000)] = 50
+    session: Session,
+    limit: Annotated[int, typer.Option("--limit", help="Maximum number of results", min=1, max=1000)] = 50,
 ) -> int | None:
     """List replay plans, newest first."""
     found = session.app().plans.list(limit=limit)
@@ -76,7 +80,7 @@ def list_(
         session.out.records({**view.as_dict(), "state": view.standing(now).value} for view in found)
         return 0
     if not found:
-        session.out.note("nothing was ever planned; redrive plan create plans a redrive")
+        session.out.note("no replay plans; create one with: redrive plan create")
         return 0
     rows = [
         (
@@ -115,24 +119,24 @@ def show(session: Session, redrive: Redrive) -> int | None:
     out.table(("DESTINATION", "LAST REASON", *counts), rows, right=counts)
     show_sample(session, shown["sample"], view.created_at)
     died = [utc_us(datetime.fromisoformat(shown[name]), name) for name in ("oldest_at", "newest_at") if shown[name]]
-    approved = "nobody has to" if not view.needs_approval else "not yet"
+    approved = "not required" if not view.needs_approval else "not yet"
     if view.approver is not None and view.approved_at is not None:
         approved = f"{view.approver}, {when(view.approved_at, now)}: {view.approved_why}"
     out.facts(
         [
-            ("asked for", f"{view.author}, {when(view.created_at, now)}: {view.reason}"),
+            ("requested by", f"{view.author}, {when(view.created_at, now)}: {view.reason}"),
             ("approved", approved),
-            ("how fast", f"{view.rate}, so about {span(round(view.selected * 1e6 / view.rate.per_second))}"),
-            ("canary", f"{view.canary:,} go first; the others wait for how these end" if view.canary else "none"),
-            ("halts itself", f"when more than {view.halt_percent}% failed again"),
-            ("each gets", plural(view.attempts, "attempt")),
-            ("died", " to ".join(map(utc, died))),
+            ("rate", f"{view.rate}, so about {span(round(view.selected * 1e6 / view.rate.per_second))}"),
+            ("canary", f"{view.canary:,} sent first; the rest wait for their outcomes" if view.canary else "none"),
+            ("auto-halt", f"when more than {view.halt_percent}% failed again"),
+            ("retry budget", plural(view.attempts, "attempt")),
+            ("dead-lettered", " to ".join(map(utc, died))),
             ("tenants", ", ".join(shown["tenants"])),
             (
                 "left out",
                 "; ".join(f"{n:,} that {WHY.get(why, why)}" for why, n in shown["left_out"].items()) or "none",
             ),
-            ("evidence", "; ".join(one["text"] for one in shown["evidence"]) or "none but the reason"),
+            ("evidence", "; ".join(one["text"] for one in shown["evidence"]) or "none recorded"),
             ("expires", when(view.expires_at, now)),
             ("digest", view.digest),
         ]
@@ -144,7 +148,7 @@ def items(
     session: Session,
     redrive: Redrive,
     after: After = None,
-    limit: Annotated[int, typer.Option("--limit", help="How many at most", min=1, max=1000)] = 50,
+    limit: Annotated[int, typer.Option("--limit", help="Maximum number of results", min=1, max=1000)] = 50,
 ) -> int | None:
     """List the result of each delivery in a replay, oldest first."""
     found, following = session.app().plans.items(redrive, actor=session.actor, after=after, limit=limit)
@@ -166,7 +170,7 @@ def items(
         ],
     )
     if following is not None:
-        session.out.note(f"there are more: --after {following}")
+        session.out.note(f"for more results, pass --after {following}")
     return 0
 
 
@@ -179,9 +183,9 @@ def diff(session: Session, redrive: Redrive) -> int | None:
     for why, count in found.gone.items():
         session.out.line(f"{count:,} would be skipped: {why.replace('_', ' ')}")
     for why, count in found.left_out.items():
-        session.out.line(f"{count:,} would be left out of a plan now, that {WHY.get(why, why)}")
+        session.out.line(f"a new plan would leave out {count:,} that {WHY.get(why, why)}")
     if found.new:
-        session.out.line(f"{found.new:,} more would be chosen now, and are not in the plan")
+        session.out.line(f"{found.new:,} more now match the filters but are not in the plan")
     if not found.gone and not found.new and not found.left_out:
         session.out.line("nothing has changed")
     return 0
@@ -194,7 +198,7 @@ def approve(session: Session, redrive: Redrive, reason: Reason, digest: Digest =
     """
     check_reason(reason)
     view = session.app().plans.approve(redrive, reason=reason, actor=session.actor, digest=digest)
-    session.out.tell(f"approved by {view.approver}; release it: redrive release start {view.id}")
+    session.out.tell(f"approved by {view.approver}; start it with: redrive release start {view.id}")
     return 0
 
 
@@ -202,7 +206,7 @@ def reject(session: Session, redrive: Redrive, reason: Reason) -> int | None:
     """Reject a replay plan, leaving its dead letters unchanged."""
     check_reason(reason)
     view = session.app().plans.reject(redrive, reason=reason, actor=session.actor)
-    session.out.tell(f"rejected: {view.id}; its dead letters stay as they are")
+    session.out.tell(f"rejected: {view.id}; its dead letters are unchanged")
     return 0
 
 
@@ -210,7 +214,9 @@ def rules(
     session: Session,
     approve_over: Annotated[
         str | None,
-        typer.Option("--approve-over", help="Set it to so many deliveries, or to never", metavar="N"),
+        typer.Option(
+            "--approve-over", help="Require approval for plans of more than N deliveries, or never", metavar="N"
+        ),
     ] = None,
     reason: WhyNot = None,
 ) -> int | None:
@@ -228,9 +234,9 @@ def rules(
     if not session.out.is_table:
         session.out.document({"approve_over": over})
     elif over is None:
-        session.out.line("nobody has to approve a plan")
+        session.out.line("plans never require approval")
     else:
-        session.out.line(f"a second person approves plans of more than {plural(over, 'delivery')}")
+        session.out.line(f"a second person must approve plans of more than {plural(over, 'delivery')}")
     return 0
 
 

@@ -12,9 +12,12 @@ from redrive.cli.session import Session
 from redrive.errors import InvalidInput
 from redrive.ledger.tables.retention import ENDED, Purged
 
-DryRun = Annotated[bool, typer.Option("--dry-run", help="Count what would be taken, and take nothing")]
+DryRun = Annotated[
+    bool, typer.Option("--dry-run", help="Count the deliveries that would be deleted, without deleting them")
+]
 Limit = Annotated[
-    int | None, typer.Option("--limit", min=1, help="At most so many deliveries, and tombstones", metavar="N")
+    int | None,
+    typer.Option("--limit", min=1, help="Delete at most N deliveries and N expired deduplication records", metavar="N"),
 ]
 
 
@@ -38,7 +41,7 @@ def purge(session: Session, dry_run: DryRun = False, limit: Limit = None, reason
             _would_take_nothing(session)
             return 0
         raise InvalidInput(
-            "nothing is to be taken: retention is not set",
+            "nothing to delete: retention is not set",
             param="retention",
             hint='for example, in redrive.toml: [retention] with delivered = "90d"',
         )
@@ -46,15 +49,15 @@ def purge(session: Session, dry_run: DryRun = False, limit: Limit = None, reason
     if not session.out.is_table:
         session.out.document({**done.as_dict(), "rules": rules.as_dict()})
         return 0
-    session.out.line(f"{'would take' if dry_run else 'took'} {_told(done)}")
+    session.out.line(f"{'would delete' if dry_run else 'deleted'} {_told(done)}")
     if done.more:
-        session.out.note("there is more: it stopped at its limit")
+        session.out.note("stopped at the limit; more remain to be deleted")
     return 0
 
 
 def _would_take_nothing(session: Session) -> None:
     if session.out.is_table:
-        session.out.line("nothing would be taken: retention is not set")
+        session.out.line("nothing would be deleted: retention is not set")
     else:
         session.out.document({**Purged(dry_run=True).as_dict(), "rules": None})
 

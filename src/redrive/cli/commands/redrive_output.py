@@ -26,25 +26,27 @@ if TYPE_CHECKING:
 
 WHY: Final[Mapping[str, str]] = {
     LeftOut.APPLIED: "took effect",
-    LeftOut.IN_DOUBT: "may have taken effect, and nobody can tell a repeat: check them, then give --doubts-settled",
-    LeftOut.ELSEWHERE: "are in another redrive: redrive plan list shows it, to be released or ended",
+    LeftOut.IN_DOUBT: "may have taken effect and cannot be deduplicated: check them, then pass --allow-ambiguous",
+    LeftOut.ELSEWHERE: "are in another replay: find it with redrive plan list, then run or end it",
     LeftOut.DESTINATION_DISABLED: "have a disabled destination: redrive destination enable NAME",
-    LeftOut.PAUSED: "are paused: redrive why says by whom, and how to resume",
-    LeftOut.GENERATIONS_SPENT: f"were brought back {MAX_GENERATIONS} times: an admin may allow more with --generations",
-    LeftOut.NO_WORKER: "have a handler or payload version that no running worker knows: start one that does",
-    LeftOut.UNDER_WAY: "are not dead: they wait, or are being attempted",
+    LeftOut.PAUSED: "are paused: for details, see redrive why",
+    LeftOut.GENERATIONS_SPENT: (
+        f"were already replayed {MAX_GENERATIONS} times: an admin can allow more with --generations"
+    ),
+    LeftOut.NO_WORKER: "have a handler or payload version that no running worker supports: start one that does",
+    LeftOut.UNDER_WAY: "are still waiting or running",
     LeftOut.DELIVERED: "were delivered",
-    LeftOut.CLOSED: "were cancelled or closed",
+    LeftOut.CLOSED: "were cancelled or discarded",
 }
 _SKIPPED: Final[Mapping[str, str]] = {
-    "took_effect": "took effect meanwhile",
-    "brought_back": "brought back meanwhile by something else",
-    "elsewhere": "in another redrive, which is halted or was first",
-    "closed": "closed meanwhile",
-    "cancelled": "cancelled meanwhile",
-    "held": "held by an operator when the release was halted or ended",
-    "expired": "not attempted before its age ran out: dead as it was",
-    "purged": "taken by retention, and how it ended went with it",
+    "took_effect": "confirmed as applied since planning",
+    "brought_back": "replayed separately since planning",
+    "elsewhere": "in another replay that is halted or started first",
+    "closed": "discarded since planning",
+    "cancelled": "cancelled since planning",
+    "held": "held by an operator when the replay was halted or ended",
+    "expired": "expired before its first attempt; still a dead letter",
+    "purged": "deleted by ledger retention, along with its outcome",
 }
 _VERDICTS: Final[Mapping[str, str]] = {
     Verdict.NONE: "safe: it has not taken effect",
@@ -52,37 +54,48 @@ _VERDICTS: Final[Mapping[str, str]] = {
     Verdict.APPLIED: "applied: it took effect",
 }
 SELECTION: Final[Mapping[str, Any]] = {name: option for name, option in FILTERS.items() if name != "state"}
-_PANEL: Final = "How"
+_PANEL: Final = "Replay options"
 
 
-def _how(annotation: Any, flag: str, text: str, **more: Any) -> Any:
-    return Annotated[annotation, typer.Option(flag, help=text, rich_help_panel=_PANEL, **more)]
+def _how(annotation: Any, flag: str, text: str, *aliases: str, **more: Any) -> Any:
+    return Annotated[annotation, typer.Option(flag, *aliases, help=text, rich_help_panel=_PANEL, **more)]
 
 
 PACING: Final[Mapping[str, Any]] = {
-    "rate": _how(str | None, "--rate", "How fast (10/s)", metavar="RATE"),
+    "rate": _how(str | None, "--rate", "Maximum rate of replayed deliveries (default: 10/s)", metavar="RATE"),
     "canary": _how(
-        int | None, "--canary", f"So many go first; the others wait for how they end ({CANARY})", metavar="N"
+        int | None, "--canary", f"Deliveries to send first as a trial, before the rest (default: {CANARY})", metavar="N"
     ),
     "halt_percent": _how(
         int | None,
         "--halt-at",
-        f"Halt when more than so many per cent failed again ({HALT_PERCENT})",
+        f"Halt when more than this percentage of deliveries fail again (default: {HALT_PERCENT})",
         metavar="PERCENT",
     ),
-    "attempts": _how(int | None, "--attempts", f"The new budget of each ({ATTEMPTS})", metavar="N"),
+    "attempts": _how(
+        int | None, "--attempts", f"Maximum attempts per replayed delivery (default: {ATTEMPTS})", metavar="N"
+    ),
     "doubts_settled": _how(
-        bool, "--doubts-settled", "Somebody has checked what is held since it may have taken effect"
+        bool,
+        "--doubts-settled",
+        "Include the deliveries left out because they may already have taken effect. Check with the receiver first",
+        "--allow-ambiguous",
     ),
     "generations": _how(
-        int | None, "--generations", f"How often one may come back in all ({MAX_GENERATIONS})", metavar="N"
+        int | None,
+        "--generations",
+        f"Maximum times that one delivery may be replayed (default: {MAX_GENERATIONS})",
+        metavar="N",
     ),
 }
-Redrive = Annotated[str, typer.Argument(help="rdr_...", metavar="ID")]
+Redrive = Annotated[str, typer.Argument(help="Replay ID (rdr_...)", metavar="ID")]
 Mended = Annotated[
-    str | None, typer.Option("--reason", help="What was mended; it is kept on the ledger", metavar="TEXT")
+    str | None,
+    typer.Option("--reason", help="Description of your fix, for the audit log; omit for a preview", metavar="TEXT"),
 ]
-Wait = Annotated[str, typer.Option("--wait", help="How long to wait when nothing moves", metavar="TIME")]
+Wait = Annotated[
+    str, typer.Option("--wait", help="Stop watching the replay after this long without progress", metavar="TIME")
+]
 
 
 def selection(
@@ -90,7 +103,7 @@ def selection(
     options: Mapping[str, Any],
     deliveries: list[str] | None,
     *,
-    what: str = "come back",
+    what: str = "replay",
     example: str = "replay --destination accounting --since 3h --reason 'new secret'",
 ) -> Selection:
     """Build a selection of dead letters from either delivery IDs or filters.
@@ -102,7 +115,7 @@ def selection(
     chosen = {name: options[name] for name in SELECTION}
     if bool(deliveries) is any(value not in (None, []) for value in chosen.values()):
         raise InvalidInput(
-            f"say what is to {what}: delivery IDs, or options that choose dead letters",
+            f"select the dead letters to {what} with either delivery IDs or filters, but not both",
             hint=f"for example: redrive {example}",
         )
     return Selection(
@@ -147,20 +160,20 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
     if found.selected and found.oldest_at is not None:
         takes = span(round(found.selected * 1e6 / how.rate.per_second))
         out.line(
-            f"{plural(found.selected, 'delivery')} would come back, the oldest dead since {utc(found.oldest_at)} "
-            f"({ago(found.oldest_at, now)}); at {how.rate} that takes {takes}",
+            f"{plural(found.selected, 'delivery')} would be replayed, the oldest dead-lettered at "
+            f"{utc(found.oldest_at)} ({ago(found.oldest_at, now)}); at {how.rate} that takes {takes}",
             style="bold",
         )
     else:
-        out.line("nothing would come back", style="bold")
+        out.line("nothing would be replayed", style="bold")
     safe = sum(group.in_doubt for group in found.groups if group.recognised)
     if found.in_doubt > safe:
         out.note(
-            f"in doubt: {found.in_doubt - safe:,} may have taken effect; who remembers webhook-id takes them once, "
-            "others twice"
+            f"ambiguous: {found.in_doubt - safe:,} may have taken effect; receivers that do not deduplicate by "
+            "webhook-id may process these twice"
         )
     if safe:
-        out.note(f"safe: {safe:,} may have taken effect, and their receivers have recognised repeats before")
+        out.note(f"safe: {safe:,} may have taken effect, but their receivers have detected duplicates before")
     for why, count in found.left_out.items():
         out.note(f"left out: {count:,} that {WHY.get(why, why)}")
         if why == LeftOut.APPLIED and found.applied:
@@ -168,7 +181,7 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
             named = " ".join(found.applied)
             out.note(f"close {these}: redrive dead discard {named} --resolved applied --reason ...")
     for evidence in found.evidence:
-        out.note(f"since they died: {evidence.text}")
+        out.note(f"since they were dead-lettered: {evidence.text}")
 
 
 def show_sample(session: Session, deliveries: Sequence[str], planned_at: int | None = None) -> None:
@@ -198,16 +211,16 @@ def sentence(view: RedriveView, now: int) -> str:
     progress, state = view.progress, view.standing(now)
     what = f"{view.id}: {plural(view.selected, 'delivery')}"
     if view.awaits_approval and state is State.PLANNED:
-        return f"{what}, awaiting somebody else's approval until {utc(view.expires_at)}"
+        return f"{what}, awaiting a second person's approval until {utc(view.expires_at)}"
     if state is State.PLANNED:
-        return f"{what}, ready to go out until {utc(view.expires_at)}"
+        return f"{what}, ready to start until {utc(view.expires_at)}"
     if state is State.HALTED:
-        return f"{what}, halted by {view.decided_by}: {view.decided_why}; {progress.to_go:,} have not gone out"
+        return f"{what}, halted by {view.decided_by}: {view.decided_why}; {progress.to_go:,} not sent"
     if state is State.RELEASING:
-        return f"{what}, going out at {view.pace}: {progress.released + progress.skipped:,} so far"
+        return f"{what}, replaying at {view.pace}: {progress.released + progress.skipped:,} so far"
     if state is State.DONE:
         return f"{what}, done: {progress.delivered:,} were delivered"
-    return f"{what}, {state}: {progress.to_go:,} have not gone out and stay dead"
+    return f"{what}, {state}: {progress.to_go:,} not sent and still dead-lettered"
 
 
 def totals(view: RedriveView) -> str:
@@ -236,12 +249,13 @@ def show_report(session: Session, view: RedriveView) -> None:
         out.table(("COUNT", "WHAT", "WHY", "LATEST"), rows, right=("COUNT",))
     out.note(sentence(view, now))
     if view.failed:
-        out.note("what failed again is a new dead letter, and nothing releases it by itself: redrive dead list")
+        out.note("deliveries that failed again are new dead letters and will not be retried; see: redrive dead list")
     if view.may_resume(now):
-        out.note(f"when you know why: redrive release resume {view.id} --reason ...")
+        out.note(f"to continue after fixing the cause: redrive release resume {view.id} --reason ...")
     elif view.state is State.HALTED:
         out.note(
-            f"its approval has ended: plan anew what is left, and end it: redrive release end {view.id} --reason ..."
+            "its approval has expired; create a new plan for the rest, and end this one: redrive release end "
+            f"{view.id} --reason ..."
         )
 
 

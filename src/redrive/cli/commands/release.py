@@ -19,8 +19,8 @@ from redrive.domain.gates import Rate
 from redrive.errors import InvalidInput
 from redrive.ledger.tables.redrives import RedriveView
 
-group = typer.Typer(help="Releases of planned redrives: start, watch, halt, resume.", no_args_is_help=True)
-Some = Annotated[str | None, typer.Argument(help="rdr_...", metavar="[ID]")]
+group = typer.Typer(help="Start, watch, halt or resume a planned replay.", no_args_is_help=True)
+Some = Annotated[str | None, typer.Argument(help="Replay ID (rdr_...); omit with --all", metavar="[ID]")]
 
 
 def start(session: Session, redrive: Redrive) -> int | None:
@@ -67,7 +67,7 @@ def halt(
     session: Session,
     reason: Reason,
     redrive: Some = None,
-    every: Annotated[bool, typer.Option("--all", help="Every release there is")] = False,
+    every: Annotated[bool, typer.Option("--all", help="Halt all running replays")] = False,
 ) -> int | None:
     """Halt one replay or all replays, so that no more deliveries start.
 
@@ -77,19 +77,20 @@ def halt(
     """
     check_reason(reason)
     if (redrive is None) is not every:
-        raise InvalidInput("name one redrive, or --all", param="id", hint="redrive plan list shows them")
+        raise InvalidInput(
+            "pass either one replay ID or --all", param="id", hint="list replay IDs with: redrive plan list"
+        )
     releases = session.app().releases
     if redrive is not None:
         view = releases.halt(redrive, reason=reason, actor=session.actor)
-        session.out.tell(f"halted: {view.progress.to_go:,} of {plural(view.selected, 'delivery')} have not gone out")
+        session.out.tell(f"halted: {view.progress.to_go:,} of {plural(view.selected, 'delivery')} not sent")
         if view.progress.under_way:
             session.out.note(
-                f"{view.progress.under_way:,} had begun, and are tried again as their policy says; redrive pause stops "
-                "them too"
+                f"{view.progress.under_way:,} had already started and will keep retrying; redrive pause stops them too"
             )
         return 0
     halted = releases.halt_all(reason=reason, actor=session.actor)
-    session.out.tell(f"halted {plural(len(halted), 'release')}" + (f": {', '.join(halted)}" if halted else ""))
+    session.out.tell(f"halted {plural(len(halted), 'replay')}" + (f": {', '.join(halted)}" if halted else ""))
     return 0
 
 
@@ -97,7 +98,9 @@ def resume(
     session: Session,
     redrive: Redrive,
     reason: Reason,
-    rate: Annotated[str | None, typer.Option("--rate", help="How fast from now on", metavar="RATE")] = None,
+    rate: Annotated[
+        str | None, typer.Option("--rate", help="New replay rate, such as 4/s (default: unchanged)", metavar="RATE")
+    ] = None,
 ) -> int | None:
     """Resume a halted replay."""
     check_reason(reason)
@@ -108,7 +111,10 @@ def resume(
 
 
 def set_rate(
-    session: Session, redrive: Redrive, rate: Annotated[str, typer.Argument(help="As 4/s or 100/min")], reason: Reason
+    session: Session,
+    redrive: Redrive,
+    rate: Annotated[str, typer.Argument(help="New replay rate, such as 4/s or 100/min")],
+    reason: Reason,
 ) -> int | None:
     """Change a replay's rate, up to the planned rate."""
     check_reason(reason)

@@ -63,10 +63,10 @@ def replay(
         if not session.out.is_table:
             session.out.document(found.as_dict())
         elif found.selected:
-            session.out.note("nothing was released: give --reason, which says what was mended, to bring them back")
+            session.out.note("preview only; pass --reason to replay these deliveries")
         return 5 if reason is not None and found.left_out else 0
     check_reason(reason)
-    session.out.confirm(f"bring {plural(found.selected, 'delivery')} back at {how.rate}?", yes=yes)
+    session.out.confirm(f"replay {plural(found.selected, 'delivery')} at {how.rate}?", yes=yes)
     view = plans.create(
         chosen, reason=reason, actor=session.actor, pacing=how, seen=found, start=True, attended=attended()
     )
@@ -75,8 +75,8 @@ def replay(
             session.out.document(document(session, view))
             return 8
         session.out.line(sentence(view, session.now()), style="bold")
-        session.out.note(f"another person approves it: redrive plan approve {view.id} --reason ...")
-        session.out.note(f"then release it: redrive release start {view.id}")
+        session.out.note(f"a second person must approve it: redrive plan approve {view.id} --reason ...")
+        session.out.note(f"then start it: redrive release start {view.id}")
         return 8
     view, stopped = watched(session, view.id, waits_s, halt=True)
     return INTERRUPTED if stopped else status_of(view) or (5 if found.left_out else 0)

@@ -13,10 +13,12 @@ from redrive.cli.values import read_instant
 from redrive.domain.timing import Cron
 from redrive.scheduling.schedules import OccurrenceView, Schedules, ScheduleView
 
-group = typer.Typer(help="Schedules: jobs that run at their times.", no_args_is_help=True)
-Name = Annotated[str, typer.Argument(help="The schedule", metavar="NAME")]
-Fail = Annotated[bool, typer.Option("--fail", help="Exit with 5 if one is late, failed, or has an incomplete sweep")]
-Limit = Annotated[int, typer.Option("--limit", "-n", help="How many", min=1, max=1000, metavar="N")]
+group = typer.Typer(help="Inspect, trigger or pause scheduled jobs.", no_args_is_help=True)
+Name = Annotated[str, typer.Argument(help="Schedule name", metavar="NAME")]
+Fail = Annotated[
+    bool, typer.Option("--fail", help="Exit with 5 if a schedule is late or its last run was dead-lettered")
+]
+Limit = Annotated[int, typer.Option("--limit", "-n", help="Maximum number of results", min=1, max=1000, metavar="N")]
 
 
 def _schedules(session: Session) -> Schedules:
@@ -33,7 +35,7 @@ def list_(session: Session, fail: Fail = False) -> int | None:
         session.out.records({**view.as_dict(), "trouble": view.trouble(now)} for view in found)
         return status
     if not found:
-        session.out.note('there is no schedule; make one with @app.schedule("report", cron="0 2 * * *")')
+        session.out.note('no schedules; define one with @app.schedule("report", cron="0 2 * * *")')
         return status
     rows: list[list[Cell]] = [
         [view.name, view.timing, when(view.next_at, now), _last(session, view), _state(view, now)] for view in found
@@ -62,7 +64,12 @@ def next_(session: Session, name: Name, limit: Limit = 10) -> int | None:
 def run(
     session: Session,
     name: Name,
-    at: Annotated[str | None, typer.Option("--at", help="The due time that it is for (now)", metavar="TIME")] = None,
+    at: Annotated[
+        str | None,
+        typer.Option(
+            "--at", help="Due time that the run is for, such as 2026-08-21T02:00Z (default: now)", metavar="TIME"
+        ),
+    ] = None,
     reason: WhyNot = None,
 ) -> int | None:
     """Trigger one run of a schedule, even if it is paused.
@@ -86,8 +93,12 @@ def run(
 def backfill(
     session: Session,
     name: Name,
-    since: Annotated[str, typer.Option("--from", help="The first time", metavar="TIME")],
-    until: Annotated[str, typer.Option("--to", help="The time before which it ends", metavar="TIME")],
+    since: Annotated[
+        str, typer.Option("--from", help="Start of the period to backfill, as a timestamp", metavar="TIME")
+    ],
+    until: Annotated[
+        str, typer.Option("--to", help="End of the period to backfill, as a timestamp (exclusive)", metavar="TIME")
+    ],
     reason: WhyNot = None,
 ) -> int | None:
     """Run a schedule for the due times that it missed in a past period, oldest first.
@@ -97,7 +108,7 @@ def backfill(
     begin, end = read_instant(since, "from"), read_instant(until, "to")
     asked = _schedules(session).backfill(name, begin, end, reason=reason, actor=session.actor)
     if session.out.is_table:
-        session.out.line(f"{plural(asked, 'run')} of {name} asked for")
+        session.out.line(f"{plural(asked, 'run')} of {name} requested")
     else:
         session.out.document({"schedule": name, "requested": asked})
     return 0
@@ -131,7 +142,10 @@ def history(
     session: Session,
     name: Name,
     decision: Annotated[
-        str | None, typer.Option("--decision", help="Only these: run, superseded, paused, ...", metavar="WORD")
+        str | None,
+        typer.Option(
+            "--decision", help="Filter by the scheduler's decision, such as run, superseded or paused", metavar="WORD"
+        ),
     ] = None,
     limit: Limit = 20,
 ) -> int | None:
@@ -171,8 +185,8 @@ def _state(view: ScheduleView, now: int) -> str:
     if trouble := view.trouble(now):
         return trouble
     if view.running:
-        return "running" if view.next_at > now else "running; the next waits for its end"
-    return "on time" if view.live else "no worker has it now"
+        return "running" if view.next_at > now else "running; the next run waits for it to finish"
+    return "on time" if view.live else "no worker has this schedule"
 
 
 command(group, "list")(list_)

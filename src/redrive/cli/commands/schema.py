@@ -14,8 +14,8 @@ from redrive.cli.values import read_payload
 from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput, NotFound
 
-group = typer.Typer(help="JSON Schemas of event types: an invalid payload never leaves.", no_args_is_help=True)
-EventType = Annotated[str, typer.Argument(help="For example order.paid", metavar="EVENT_TYPE")]
+group = typer.Typer(help="Manage the JSON Schemas that validate event payloads.", no_args_is_help=True)
+EventType = Annotated[str, typer.Argument(help="Event type, such as order.paid", metavar="EVENT_TYPE")]
 
 
 def set_(

@@ -21,9 +21,11 @@ if TYPE_CHECKING:
 
 ShowSql = Annotated[bool, typer.Option("--sql", help="Print the SQL that would run, and change nothing")]
 Finish = Annotated[
-    bool, typer.Option("--finish", help="The second phase too: steps that releases before this one cannot work with")
+    bool, typer.Option("--finish", help="Also apply migrations that are incompatible with older redrive versions")
 ]
-Force = Annotated[bool, typer.Option("--force", help="With --finish: even while workers of an older release run")]
+Force = Annotated[
+    bool, typer.Option("--force", help="With --finish, migrate even while workers of an older version are running")
+]
 
 
 def register(app: typer.Typer) -> None:
@@ -66,9 +68,9 @@ def init(session: Session) -> int | None:
     if created:
         session.out.line(f"created ledger {shown} for environment {app.environment!r}")
     elif steps:
-        session.out.line(f"ledger {shown} was there already; applied {', '.join(step.label for step in steps)}")
+        session.out.line(f"ledger {shown} already exists; applied {', '.join(step.label for step in steps)}")
     else:
-        session.out.line(f"ledger {shown} is there already, for environment {app.environment!r}; nothing was changed")
+        session.out.line(f"ledger {shown} already exists for environment {app.environment!r}; nothing was changed")
     _note_held(session, held)
     session.out.note("next, to send webhooks:")
     session.out.note("  redrive destination add orders https://example.com/hooks --generate-secret orders.secret")
@@ -88,7 +90,7 @@ def migrate(session: Session, sql: ShowSql = False, finish: Finish = False, forc
     from redrive.ledger import opening
 
     if force and not finish:
-        raise InvalidInput("--force means something with --finish only", param="force")
+        raise InvalidInput("--force requires --finish", param="force")
     app = session.app()
     if sql:
         text = opening.script(app.url, app.environment, finish, force)
@@ -112,7 +114,7 @@ def migrate(session: Session, sql: ShowSql = False, finish: Finish = False, forc
         )
         return 0
     if steps:
-        session.out.line(f"applied {plural(len(steps), 'step')}: {', '.join(steps)}")
+        session.out.line(f"applied {plural(len(steps), 'migration')}: {', '.join(steps)}")
     else:
         session.out.line("nothing was changed" if held else "the ledger is up to date; nothing was changed")
     _note_held(session, held)
@@ -121,7 +123,7 @@ def migrate(session: Session, sql: ShowSql = False, finish: Finish = False, forc
 
 def _note_held(session: Session, held: Sequence[Migration]) -> None:
     if held:
-        session.out.note(f"the second phase is pending: {', '.join(step.label for step in held)}")
+        session.out.note(f"breaking migrations are pending: {', '.join(step.label for step in held)}")
         session.out.note(f"once every worker runs redrive {__version__}, run: redrive migrate --finish")
 
 
@@ -151,7 +153,7 @@ def _authorities() -> Finding:
         return ok("certificate authorities", "found")
     return warning(
         "certificate authorities",
-        "none: webhooks over HTTPS wait, but for destinations with a CA file of their own",
+        "none: HTTPS webhooks are deferred unless their destination has its own CA file",
         "install ca-certificates (on macOS run Python's Install Certificates.command), or name a file in SSL_CERT_FILE",
     )
 

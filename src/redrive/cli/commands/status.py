@@ -21,8 +21,13 @@ from redrive.ledger.records import StatusView, span
 from redrive.ledger.stats.fleet import DueView
 from redrive.ledger.tables.retention import RetentionView
 
-Due = Annotated[bool, typer.Option("--due", help="Only what is due now, and when the next is: cheaply")]
-Fail = Annotated[bool, typer.Option("--fail", help="Exit with 5 if anything is in the way, or dead letters are open")]
+Due = Annotated[
+    bool, typer.Option("--due", help="Show only the number of due deliveries and the next due time (a cheap query)")
+]
+Fail = Annotated[
+    bool,
+    typer.Option("--fail", help="Exit with 5 if deliveries are stopped, held or overloaded, or dead letters are open"),
+]
 _HEALTHY = ("working", "on time", "idle", "empty")
 _ORDER = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 
@@ -89,8 +94,8 @@ def _due(session: Session, view: DueView) -> None:
     lost = f", {view.expired_leases:,} of them lost" if view.expired_leases else ""
     following = next_due(view.next_due_at, view.next_due_us)
     if view.next_due_at is None:
-        following = "nothing waits for a later time"
-    kept = f"; {view.kept_back} more kept back by gates" if view.kept_back.count else ""
+        following = "nothing is scheduled for later"
+    kept = f"; {view.kept_back} more paused or throttled" if view.kept_back.count else ""
     session.out.line(f"{view.due} due{oldest}{kept}; {view.leased:,} running{lost}; {following}")
 
 
@@ -100,22 +105,22 @@ def _retention(session: Session, view: StatusView, kept: RetentionView) -> list[
         return []
     text = str(rules)
     if kept.oldest_at is not None:
-        text += f"; the oldest delivery is of {utc(kept.oldest_at)} ({ago(kept.oldest_at, view.now_at)})"
-    return [("kept", text)]
+        text += f"; the oldest delivery is from {utc(kept.oldest_at)} ({ago(kept.oldest_at, view.now_at)})"
+    return [("retention", text)]
 
 
 def _facts(session: Session, view: StatusView, closed: Sequence[str]) -> list[tuple[str, Any]]:
     counts = "  ".join(f"{word} {view.dispositions[word]}" for word in _ORDER if word in view.dispositions)
     facts: list[tuple[str, Any]] = [
         ("ledger", f"{opening.where(session.settings.ledger)} ({view.environment}), at {utc(view.now_at)}"),
-        ("accepted", f"{view.accepted} in all"),
+        ("accepted", f"{view.accepted} in total"),
         ("now", counts),
         ("dead letters", f"{view.dead_letters_open} open"),
     ]
     if view.held.count:
         facts.append(("held", str(view.held)))
     redrives = session.app().plans.list(limit=20)
-    facts += [("redrive", sentence(one, view.now_at)) for one in redrives if not one.standing(view.now_at).over]
+    facts += [("replay", sentence(one, view.now_at)) for one in redrives if not one.standing(view.now_at).over]
     if view.pauses:
         known = session.operations.naming.labels()
         facts += [("paused", pause_text(pause, known, view.now_at)) for pause in view.pauses]
@@ -125,21 +130,21 @@ def _facts(session: Session, view: StatusView, closed: Sequence[str]) -> list[tu
             since = f" since {utc(found.disabled_at)} ({ago(found.disabled_at, view.now_at)})"
         whose = "" if found.tenant == "default" else f" of tenant {found.tenant}"
         facts.append(("disabled", f"{found.name}{whose}{since}: {found.why or 'no reason recorded'}"))
-    facts += [("closed", text) for text in closed]
+    facts += [("blocked", text) for text in closed]
     if view.closed_total > len(closed):
-        facts.append(("closed", f"and {view.closed_total - len(closed):,} more: redrive limit list"))
+        facts.append(("blocked", f"and {view.closed_total - len(closed):,} more: redrive limit list"))
     facts += [("overloaded", capacity.overload(load).removeprefix("overloaded: ")) for load in view.overloads]
     if view.expired_leases:
-        facts.append(("lost", f"{plural(view.expired_leases, 'attempt')} whose worker is gone, not reaped yet"))
+        facts.append(("lost", f"{plural(view.expired_leases, 'attempt')} with an expired lease, not yet recovered"))
     if view.duplicates.count or view.conflicts.count:
         facts.append(
-            ("deliveries repeated", f"{view.duplicates} with the same payload, {counted(view.conflicts, 'conflict')}")
+            ("deduplicated", f"{view.duplicates} with the same payload, {counted(view.conflicts, 'conflict')}")
         )
     if view.receiver_duplicates:
         facts.append(("duplicates", f"{view.receiver_duplicates:,} reported by receivers"))
     rejected = dict(sorted(view.rejections.items()))
     if flagged := rejected.pop(OVER_CEILING, 0):
-        facts.append(("flagged", f"{plural(flagged, 'delivery')} accepted over a ceiling"))
+        facts.append(("flagged", f"{plural(flagged, 'delivery')} accepted over a queue depth limit"))
     if rejected:
         facts.append(("rejected", ", ".join(f"{code} {count:,}" for code, count in rejected.items())))
     return facts

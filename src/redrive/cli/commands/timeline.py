@@ -15,7 +15,7 @@ from redrive.cli.session import Session
 _TOLD: Final = 5
 """Maximum number of an event's deliveries whose current state is explained."""
 Subject = Annotated[
-    str, typer.Argument(help="An ID (dlv_, evt_, rdr_, dst_), or a destination's name", metavar="ID|NAME")
+    str, typer.Argument(help="ID of a delivery, event, replay or destination, or a destination name", metavar="ID|NAME")
 ]
 
 
@@ -55,7 +55,7 @@ def timeline(session: Session, subject: Subject) -> int | None:
         for delivery_id, destination in list(to.items())[:_TOLD]:
             session.out.note(f"{called.get(destination, destination)}: {session.insight.why(delivery_id).text}")
         if len(to) > _TOLD:
-            session.out.note(f"and {len(to) - _TOLD:,} more: redrive why dlv_... tells of each")
+            session.out.note(f"and {len(to) - _TOLD:,} more; inspect each with: redrive why dlv_...")
     else:
-        session.out.note(f"what keeps work for it now: redrive why {subject}")
+        session.out.note(f"to see whether its deliveries are blocked: redrive why {subject}")
     return 0

@@ -12,25 +12,38 @@ from redrive.cli.session import Session
 from redrive.domain.actor import Role
 from redrive.domain.values import duration_us
 
-group = typer.Typer(help="Access tokens for the console and the API: create, list, revoke.", no_args_is_help=True)
+group = typer.Typer(help="Manage access tokens for the console and the API.", no_args_is_help=True)
 
 
 def create(
     session: Session,
-    role: Annotated[str, typer.Option("--role", help="viewer, operator, approver or admin", metavar="ROLE")],
+    role: Annotated[
+        str, typer.Option("--role", help="Role to grant: viewer, operator, approver or admin", metavar="ROLE")
+    ],
     name: Annotated[
-        str | None, typer.Option("--name", help="Who is on record for what is done with it (you)", metavar="NAME")
+        str | None,
+        typer.Option(
+            "--name", help="Name under which the token's actions are audited (default: your actor name)", metavar="NAME"
+        ),
     ] = None,
     only: Annotated[
-        list[str] | None, typer.Option("--only", help="Only this tenant's work; repeatable", metavar="TENANT")
+        list[str] | None,
+        typer.Option(
+            "--only",
+            "--only-tenant",
+            help="Restrict the token to this tenant; repeatable (default: all)",
+            metavar="TENANT",
+        ),
     ] = None,
     event_type: Annotated[
         list[str] | None,
         typer.Option(
-            "--event-type", help="Only the work of these events: order.paid, order.**; repeatable", metavar="FILTER"
+            "--event-type",
+            help="Restrict the token to event types, such as order.paid or order.**; repeatable (default: all)",
+            metavar="FILTER",
         ),
     ] = None,
-    lasts: Annotated[str, typer.Option("--for", help="How long it is good", metavar="TIME")] = "90d",
+    lasts: Annotated[str, typer.Option("--for", help="Lifetime of the token", metavar="TIME")] = "90d",
 ) -> int | None:
     """Create an access token and print it.
 
@@ -64,7 +77,7 @@ def list_(session: Session) -> int | None:
         session.out.records(view.as_dict() for view in found)
         return 0
     if not found:
-        session.out.note("there is no token; redrive token create makes one")
+        session.out.note("no tokens; create one with: redrive token create")
         return 0
     now = session.now()
     rows = [
@@ -84,14 +97,16 @@ def list_(session: Session) -> int | None:
 
 
 def revoke(
-    session: Session, token: Annotated[str, typer.Argument(help="tok_...", metavar="ID")], reason: WhyNot = None
+    session: Session,
+    token: Annotated[str, typer.Argument(help="Token ID (tok_...)", metavar="ID")],
+    reason: WhyNot = None,
 ) -> int | None:
     """Revoke a token and end its console sessions immediately."""
     view = session.app().tokens.revoke(token, reason=reason, actor=session.actor)
     if not session.out.is_table:
         session.out.document(view.as_dict())
         return 0
-    session.out.line(f"{view.id} of {view.actor} opens nothing any more")
+    session.out.line(f"revoked {view.id} of {view.actor}")
     return 0
 
 

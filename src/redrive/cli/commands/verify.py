@@ -12,7 +12,10 @@ from redrive.cli.session import Session
 from redrive.ledger.records import span
 
 Repair = Annotated[
-    bool, typer.Option("--repair-clock", help="First set ledger time back to this host's; stop all workers before")
+    bool,
+    typer.Option(
+        "--repair-clock", help="Reset the ledger's clock to this host's before verifying. Stop all workers first"
+    ),
 ]
 
 
@@ -31,7 +34,7 @@ def verify(session: Session, repair_clock: Repair = False, reason: WhyNot = None
     if repair_clock:
         done = operations.repair_clock(actor=session.actor, reason=reason)
         ahead = span(done.before_at - done.after_at)
-        out.note(f"ledger time was {ahead} ahead, and is set back" if done.repaired else "ledger time was not ahead")
+        out.note(f"ledger time was {ahead} ahead and has been reset" if done.repaired else "ledger time was not ahead")
     with out.progress("verifying") as progress:
         report = operations.verify(progress)
     session.status = 0 if report.ok else 1
@@ -39,7 +42,7 @@ def verify(session: Session, repair_clock: Repair = False, reason: WhyNot = None
         out.document({**report.as_dict(), "ok": report.ok})
         return session.status
     if report.ok:
-        out.line(f"{plural(report.checked, 'delivery')} verified: the ledger agrees with itself", style="green")
+        out.line(f"{plural(report.checked, 'delivery')} verified: the ledger is consistent", style="green")
         return 0
     out.line(f"{plural(report.total, 'problem')} in {plural(report.checked, 'delivery')}", style="bold red")
     rows = [(problem.rule, problem.delivery or "-", problem.message) for problem in report.problems]

@@ -21,18 +21,38 @@ if TYPE_CHECKING:
     from redrive.insight.why import Because
 
 _SHOWN = 20
-Target = Annotated[str | None, typer.Argument(help="dlv_..., a destination or a tenant", metavar="TARGET")]
-Window = Annotated[str, typer.Option("--window", help="How far back, 1 minute to 6 hours", metavar="TIME")]
+Target = Annotated[
+    str | None, typer.Argument(help="Delivery ID, destination or tenant (default: all deliveries)", metavar="TARGET")
+]
+Window = Annotated[
+    str, typer.Option("--window", help="Period that the statistics cover, from 1m to 6h", metavar="TIME")
+]
 Destination = Annotated[
     str | None,
-    typer.Option("--destination", help="This destination", metavar="NAME", autocompletion=complete_destination),
+    typer.Option(
+        "--destination",
+        help="Explain this destination's deliveries",
+        metavar="NAME",
+        autocompletion=complete_destination,
+    ),
 ]
-Tenant = Annotated[str | None, typer.Option("--tenant", help="This tenant, or whose destination", metavar="NAME")]
+Tenant = Annotated[
+    str | None,
+    typer.Option(
+        "--tenant", help="Explain this tenant's deliveries; with a destination, the tenant that owns it", metavar="NAME"
+    ),
+]
 Handler = Annotated[
-    str | None, typer.Option("--handler", help="This handler", metavar="NAME", autocompletion=complete_handler)
+    str | None,
+    typer.Option(
+        "--handler", help="Explain this handler's deliveries", metavar="NAME", autocompletion=complete_handler
+    ),
 ]
 Credential = Annotated[
-    str | None, typer.Option("--credential", help="Destinations with this credential scope", metavar="NAME")
+    str | None,
+    typer.Option(
+        "--credential", help="Explain the deliveries to destinations with this credential scope", metavar="NAME"
+    ),
 ]
 
 
@@ -69,11 +89,11 @@ def why(
     if because.load is not None and because.goes_on:
         load = because.load
         out.note(
-            f"load: {capacity.rate_text(load.offered_per_second)} attempts arrive, {capacity.ceiling(load)}; "
+            f"load: attempts arrive at {capacity.rate_text(load.offered_per_second)}, {capacity.ceiling(load)}; "
             f"{capacity.drains(load)}"
         )
     if because.delivery is not None:
-        out.note(f"its history: redrive delivery timeline {because.delivery}")
+        out.note(f"full history: redrive delivery timeline {because.delivery}")
     return 0
 
 
@@ -133,24 +153,24 @@ def _facts(found: Figures) -> list[tuple[str, str]]:
         dwell = f"{span(found.dwell_us)} on average, {span(found.dwell_max_us)} at most"
     waiting = f"{plural(found.waiting_tenants, 'tenant')} with work due"
     if found.kept_back_tenants:
-        waiting += f", {found.kept_back_tenants:,} more kept back by a gate"
+        waiting += f", {found.kept_back_tenants:,} more paused or throttled"
     each = "" if found.attempt_us is None else f", {span(found.attempt_us)} each"
     wait = "-" if found.lock_wait_us is None else f"{span(round(found.lock_wait_us))} for each claim"
     return [
         ("since", f"{utc(found.since_at)} ({ago(found.since_at, found.now_at)})"),
         ("served", f"{found.served:,}, to {plural(len(found.tenants), 'tenant')}"),
-        ("dwell", dwell),
+        ("queue wait", dwell),
         (
             "Jain's index",
-            f"{index(found.jain)} of all that had work, {index(found.jain_waiting)} of those that wait now",
+            f"{index(found.jain)} among tenants that had work, {index(found.jain_waiting)} among those waiting now",
         ),
         ("waiting", waiting),
-        ("claims", f"{found.claims:,}, {share(found.empty_share)} of them brought nothing"),
-        ("waited for gates", wait),
+        ("claims", f"{found.claims:,}, {share(found.empty_share)} of them found no work"),
+        ("limit lock wait", wait),
         ("attempts", f"{found.attempts:,}{each}"),
         (
             "slots",
-            f"{found.slots:,} of {plural(found.workers, 'worker')}, {share(found.slots_used)} of the time in use",
+            f"{found.slots:,} on {plural(found.workers, 'worker')}, {share(found.slots_used)} utilization",
         ),
     ]
 

@@ -41,10 +41,15 @@ _WORKER: Final = (
     "retention",
     "log_format",
 )
-UntilIdle = Annotated[bool, typer.Option("--until-idle", help="Stop when nothing is left to do")]
-Burst = Annotated[bool, typer.Option("--burst", help="Stop when nothing is due, and say when the next is")]
+UntilIdle = Annotated[
+    bool, typer.Option("--until-idle", help="Exit when no work remains, after waiting for scheduled retries")
+]
+Burst = Annotated[bool, typer.Option("--burst", help="Exit when no delivery is due now, and print the next due time")]
 Linger = Annotated[
-    str | None, typer.Option("--linger", help="How long a burst stays without work, for example 30s", metavar="TIME")
+    str | None,
+    typer.Option(
+        "--linger", help="With --burst, how long to wait for new work before exiting (default: 0s)", metavar="TIME"
+    ),
 ]
 Solo = Annotated[bool, typer.Option("--solo", hidden=True)]
 ParentPipe = Annotated[int | None, typer.Option("--parent-pipe", hidden=True)]
@@ -92,9 +97,9 @@ def worker(
     Example: redrive worker --app shop.tasks:app --processes 4
     """
     if until_idle and burst:
-        raise InvalidInput("--until-idle waits for what is due later, and --burst does not: give one", param="burst")
+        raise InvalidInput("--until-idle cannot be combined with --burst", param="burst")
     if linger is not None and not burst:
-        raise InvalidInput("--linger is how long a burst stays without work", param="linger", hint="give --burst too")
+        raise InvalidInput("--linger requires --burst", param="linger", hint="add --burst, or remove --linger")
     session.out.log_as(session.settings.log_format)
     stays = None if not burst else duration_us("0" if linger is None else linger, "linger") / 1e6
     if parent_pipe is not None:
@@ -158,10 +163,12 @@ def _tell(session: Session, rest: Rest | None) -> None:
         shown = unknown if rest is None else rest.as_dict()
         session.out.raw(json.dumps({"spent": rest is not None, **shown}))
     elif rest is not None:
-        nothing = "nothing waits for the handlers of this worker" if rest.due_elsewhere.count else "nothing waits"
+        nothing = (
+            "no pending deliveries for this worker's handlers" if rest.due_elsewhere.count else "no pending deliveries"
+        )
         kept = ""
         if rest.kept_back.count:
-            kept, nothing = f"{rest.kept_back} due, kept back by gates; ", "nothing waits for a later time"
+            kept, nothing = f"{rest.kept_back} due but paused or throttled; ", "nothing is scheduled for later"
         session.out.line(kept + next_due(rest.next_due_at, rest.next_due_us, nothing))
 
 
@@ -172,7 +179,7 @@ def _ended(session: Session, app: Redrive, rest: Rest | None, until_idle: bool) 
     if rest is None and not (until_idle and is_idle(app)):
         return "drained and stopped"
     if rest is not None and rest.kept_back.count:
-        return f"nothing can start: {rest.kept_back} due, kept back by gates (see redrive why)"
+        return f"nothing can start: {rest.kept_back} due but paused or throttled (see redrive why)"
     elsewhere = due_elsewhere(app) if rest is None else rest.due_elsewhere
     if elsewhere.count:
         return (
@@ -182,10 +189,10 @@ def _ended(session: Session, app: Redrive, rest: Rest | None, until_idle: bool) 
     done = "nothing is left to do" if until_idle else "nothing is due"
     live = app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
     releasing = next((redrive for redrive, state in live if state == "releasing"), None)
-    return done if releasing is None else f"{done}, but a redrive is not over: redrive release watch {releasing}"
+    return done if releasing is None else f"{done}, but a replay is still running: redrive release watch {releasing}"
 
 
-def next_due(at: int | None, us: int | None, nothing: str = "nothing waits") -> str:
+def next_due(at: int | None, us: int | None, nothing: str = "no pending deliveries") -> str:
     """Format ``next due at 10:07:31Z, in 3 min``, adding the date if it is not today."""
     if at is None or us is None:
         return nothing
@@ -235,7 +242,7 @@ def _supervise(session: Session, until_idle: bool, linger_s: float | None) -> in
 def child_arguments(session: Session, until_idle: bool, linger_s: float | None = None) -> list[str]:
     """Build the command line of a single child worker with the same settings."""
     if not sys.executable:
-        raise InvalidInput("--processes needs to know the Python that it runs on", param="processes")
+        raise InvalidInput("cannot start worker processes because sys.executable is not set", param="processes")
     # -P keeps a module in the working directory from shadowing the redrive package.
     arguments = [sys.executable, "-P", "-m", "redrive", "worker", "--processes", "1"]
     for name, value in session.flags.items():

@@ -1,0 +1,61 @@
+"""Help sections, examples and flag aliases of the command line."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+import typer
+from typer.testing import CliRunner
+
+from redrive.cli.main import MODULES, app
+
+
+def walk(command: Any, path: str) -> Iterator[tuple[str, Any]]:
+    yield path, command
+    for name, child in getattr(command, "commands", {}).items():
+        yield from walk(child, f"{path} {name}")
+
+
+COMMANDS = dict(walk(typer.main.get_command(app), "redrive"))
+
+
+def parse(path: str, arguments: str) -> Any:
+    return COMMANDS[path].make_context(path, shlex.split(arguments)).params
+
+
+def test_help_groups_every_command_by_task() -> None:
+    text = CliRunner().invoke(app, ["--help"], env={"COLUMNS": "200", "TERM": "dumb"}).stdout
+    panels = [[name for name in MODULES if f"│ {name} " in panel] for panel in text.split("╭")]
+    assert [name for panel in panels for name in panel] == list(MODULES)
+    assert ["dead", "replay", "plan", "release"] in panels
+
+
+def test_every_command_option_and_argument_has_help() -> None:
+    for path, command in COMMANDS.items():
+        assert command.help, path
+        assert [one.name for one in command.params if not one.hidden and " " not in (one.help or "")] == [], path
+
+
+def test_the_main_commands_have_examples_and_all_examples_parse() -> None:
+    examples = {path: one.help.split("Example: ")[1] for path, one in COMMANDS.items() if "Example: " in one.help}
+    assert {f"redrive {name}" for name in ("init", "up", "worker", "enqueue", "publish", "replay")} <= examples.keys()
+    for path, example in examples.items():
+        assert example.startswith(path)
+        parse(path, example.removeprefix(path))
+
+
+@pytest.mark.parametrize(
+    ("path", "required", "flag", "alias"),
+    [
+        ("redrive replay", "", "--doubts-settled", "--allow-ambiguous"),
+        ("redrive dead correct", "dlv_1 {} --reason x", "--doubts-settled", "--allow-ambiguous"),
+        ("redrive pause", "--reason x", "--as-is", "--literal-name"),
+        ("redrive up", "", "--solo-children 2", "--max-isolated 2"),
+        ("redrive token create", "--role viewer", "--only acme", "--only-tenant acme"),
+    ],
+)
+def test_an_alias_is_equivalent_to_its_flag(path: str, required: str, flag: str, alias: str) -> None:
+    assert parse(path, f"{required} {alias}") == parse(path, f"{required} {flag}") != parse(path, required)
