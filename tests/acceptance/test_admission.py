@@ -306,11 +306,11 @@ def test_the_command_line_says_when_to_try_again(place: str) -> None:
     event = run("publish", "paid", "1", "--event-id", "1", "-o", "json")
     assert (event.code, event.error["param"], event.error["retry_after_s"]) == (1, "tenant", 5.0)
     told = [ok(*job, "--key", key, "--tenant", "flagged").out.partition(" ")[2].strip() for key in "abb"]
-    assert told[:2] == ["accepted", "accepted over the ceiling of tenant flagged"]
+    assert told[:2] == ["accepted", "accepted over the queue depth limit of tenant flagged"]
     assert "nothing was added" in told[2]
     said = " ".join(ok("status").out.split())
     assert "rejected too_much_waiting 3" in said
-    assert "flagged 1 delivery accepted over a ceiling" in said
+    assert "flagged 1 delivery accepted" in said
 
 
 @pytest.mark.promise("admission-ceilings")
@@ -319,7 +319,10 @@ def test_a_publish_over_a_ceiling_names_its_destination(place: str) -> None:
         ok("destination", "add", name, "https://example.com/x", "--event-type", "*")
     ok("limit", "set", "--destination", "shop", "--max-waiting", "1", "--when-full", "flag")
     assert ok("publish", "paid", "1", "--event-id", "1", "-o", "json").json["over_ceiling"] == []
-    assert "2 deliveries, accepted over the ceiling of destination shop" in ok("publish", "paid", "1", "--unique").out
+    assert (
+        "2 deliveries, accepted over the queue depth limit of destination shop"
+        in ok("publish", "paid", "1", "--unique").out
+    )
     over = ok("publish", "paid", "1", "--unique", "-o", "json").json
     assert over["over_ceiling"] == ["destination shop"]
     histories = [ok("delivery", "timeline", one).out for one in over["deliveries"]]

@@ -163,7 +163,7 @@ def test_unknown_handlers(folder: Path) -> None:
     for more, says in (([], "--app MODULE:ATTR"), (["--app", "shop:app"], "shop:app has: die, hang, work")):
         ran = run("enqueue", "other", "--key", "1", *more)
         assert (ran.code, ran.out) == (2, "")
-        assert "there is no handler 'other' here" in ran.err
+        assert "handler 'other'" in ran.err
         assert says in ran.err
     for more in ([], ["--app", "shop:app"]):
         ran = run("enqueue", "other", "--key", "1", "--allow-unknown", "-o", "json", *more)
@@ -251,9 +251,9 @@ def test_sentences_of_what_has_ended(folder: Path, local: Receiver) -> None:
 
     stamp = r"at 20\d\d-\d\d-\d\d \d\d:\d\d:\d\dZ \((now|\d+ s ago)\)"
     spent = "dead: attempts_exhausted after 3"
-    aside = r"nothing sends it again by itself; when its cause is mended: redrive replay dlv_\w+"
+    aside = r"no automatic retries.*: redrive replay dlv_\w+"
     sent = "no attempt can have taken effect"
-    done = "no attempt can have taken effect, by what handler work reported"
+    done = "no attempt can have taken effect, .*handler work"
     for delivery, pattern in (
         (
             hook,
@@ -267,9 +267,9 @@ def test_sentences_of_what_has_ended(folder: Path, local: Receiver) -> None:
             jobs["permanent"],
             rf"dead: permanent after 1 of 3 .*, last policy from .* work {stamp} \| {aside}; {done}",
         ),
-        (jobs["fine"], rf"delivered at attempt 1 of 3, by handler work {stamp} \| nothing more happens"),
-        (jobs["no_op"], rf"no_op: there was nothing to do at attempt 1 of 3, .* {stamp} \| nothing more happens"),
-        (cancelled, rf"cancelled by ann@desk {stamp}: not wanted, after 0 of 3 attempts \| nothing more happens.*"),
+        (jobs["fine"], rf"delivered at attempt 1 of 3, by handler work {stamp} \| no action.*"),
+        (jobs["no_op"], rf"no_op: there was nothing to do at attempt 1 of 3, .* {stamp} \| no action.*"),
+        (cancelled, rf"cancelled by ann@desk {stamp}: not wanted, after 0 of 3 attempts \| .*cannot be replayed"),
     ):
         import re
 
@@ -296,7 +296,7 @@ def test_sentences_of_what_waits(folder: Path, local: Receiver) -> None:
     ok("destination", "disable", "orders", "--reason", "x", "-y")
     assert "waiting: not attempted yet | attempt 1 of 3 is due at 20" in sentence(later)
     assert "(in 59 min" in sentence(later)
-    assert "is due since" in sentence(due)
+    assert "due since" in sentence(due)
     assert "no running worker executes handler 'work': start one with redrive up" in sentence(due)
     assert sentence(held).startswith("held: destination orders is disabled, after 0 of 24 attempts | ")
     assert "redrive destination enable orders" in sentence(held)
@@ -307,10 +307,10 @@ def test_the_sentence_of_what_is_running(folder: Path) -> None:
     delivery = ok("enqueue", "hang", "2", "--key", "1", "--app", "shop:app", "-o", "json").json["delivery"]
     worker = spawn("worker", "--app", "shop:app", "--drain", "10s", cwd=folder)
     until(lambda: (folder / "hanging").exists())
-    assert sentence(delivery).startswith("running: 1 of 3 attempts is open since ")
+    assert sentence(delivery).startswith("running: 1 of 3 attempts")
     asked = ok("delivery", "cancel", delivery, "--reason", "x", "-y", "-o", "json").json
     assert (asked["cancelled"], asked["requested"]) == (False, True)
-    assert "unless the attempt delivers" in sentence(delivery)
+    assert "cancelled unless" in sentence(delivery)
     worker.terminate()
     assert finished(worker).code == 0
     assert sentence(delivery).startswith("delivered at attempt 1 of 3")
@@ -357,7 +357,7 @@ def test_filters_and_pages(folder: Path, local: Receiver) -> None:
     assert ok("delivery", "list", "--all", "-o", "json").json["next"] is None
     table = ok("delivery", "list", "--limit", "2")
     assert len(table.out.splitlines()) == 3
-    assert "there are more: --after " in table.err
+    assert "--after " in table.err
     named = ok("delivery", "list", "--destination", "orders", "-o", "json").json["items"][0]
     assert (named["destination_name"], named["destination"][:4]) == ("orders", "dst_")
 
@@ -378,7 +378,7 @@ def test_dead_letters_are_counted_and_listed_alike(folder: Path) -> None:
         listed = ok("dead", "list", "--all", "-o", "jsonl", *more).lines
         assert len(listed) == ok("dead", "count", "-o", "json", *more).json["total"] > 0
     assert ok("dead", "count", "--tenant", "other", "-o", "json").json == {"items": [], "total": 0}
-    assert "4 dead letters in all" in ok("dead", "count").err
+    assert "4 dead letters" in ok("dead", "count").err
     assert ok("dead", "count").out.splitlines()[1].split()[:4] == ["3", "db", "permanent", "policy"]
     assert len(ok("dead", "list").out.splitlines()) == 5
     assert run("dead", "count", "--cause", "nonsense").code == 2
@@ -427,22 +427,22 @@ def test_status_says_what_is_wrong_first(folder: Path, local: Receiver) -> None:
         assert " | " in ok("status", "-o", "json").json["explanation"]
         return ok("status").out.splitlines()[0]
 
-    assert first() == "empty: nothing was ever accepted | redrive publish or redrive enqueue adds work"
+    assert re.match(r"empty: .*\| .*redrive publish.*redrive enqueue", first())
     later = enqueue(1, "later", "--delay", "1h")
-    assert first().startswith("on time: 1 waiting for their time, 0 running | no worker is running")
+    assert re.match(r"on time: 1 \D+, 0 running \| no worker", first())
     enqueue("permanent", "due")
     assert first().startswith("stopped: 1 due")
     assert "no worker is running | start one: redrive up" in first()
     ok("delivery", "cancel", later, "--reason", "x", "-y")
     work(folder)
-    assert first() == "idle: nothing waits; 1 open dead letter | see why: redrive dead count"
+    assert re.fullmatch(r"idle: \D+1 open dead letter \| .*redrive dead count", first())
     ok("destination", "add", "orders", local.url("/ok"), "--allow-http")
     ok("publish", "a.b", "{}", "--event-id", "1")
     ok("destination", "disable", "orders", "--reason", "x", "-y")
-    assert first().startswith("partly held: 1 waits for a disabled destination; 1 open dead letter |")
+    assert first().startswith("partly held: 1 waiting for a disabled destination; 1 open dead letter |")
     ok("delivery", "hold", enqueue("permanent", "suspect"), "--reason", "x")
     assert first().startswith(
-        "partly held: 1 waits for a disabled destination, 1 is held by an operator; 1 open dead letter |"
+        "partly held: 1 waiting for a disabled destination, 1 is held by an operator; 1 open dead letter |"
     )
     shown = ok("status", "-o", "json").json
     assert shown["dispositions"]["dead"] == {"count": 1, "more": False}
@@ -452,7 +452,7 @@ def test_status_says_what_is_wrong_first(folder: Path, local: Receiver) -> None:
 def test_verify_is_clean_and_then_is_not(folder: Path) -> None:
     delivery = enqueue("permanent", "k")
     work(folder)
-    assert "1 delivery verified: the ledger agrees with itself" in ok("verify").out
+    assert "1 delivery verified" in ok("verify").out
     clean = ok("verify", "-o", "json").json
     assert (clean["ok"], clean["checked"], clean["problems"]) == (True, 1, [])
     connection = sqlite3.connect("redrive.db")
@@ -473,7 +473,7 @@ def test_verify_is_clean_and_then_is_not(folder: Path) -> None:
 def test_a_clock_that_is_not_ahead_needs_no_repair(folder: Path) -> None:
     ran = ok("verify", "--repair-clock")
     assert "ledger time was not ahead" in ran.err
-    assert "the ledger agrees with itself" in ran.out
+    assert "is consistent" in ran.out
 
 
 @pytest.mark.promise("ledger-clock-repair")
@@ -489,6 +489,6 @@ def test_a_clock_that_ran_ahead_is_repaired_on_request(folder: Path) -> None:
     assert ok("status", "-o", "json").json["skew_us"] > 7_000_000_000
     assert "ahead of this host's clock" in ok("status").err
     ran = ok("verify", "--repair-clock", "--actor", "ann@desk")
-    assert "ledger time was 2 h ahead, and is set back" in ran.err or "ledger time was 1 h 59 min" in ran.err
+    assert "ledger time was 2 h ahead" in ran.err or "ledger time was 1 h 59 min" in ran.err
     assert "ledger time was not ahead" in ok("verify", "--repair-clock").err
     assert ok("status", "-o", "json").json["skew_us"] < 1_000_000

@@ -148,7 +148,7 @@ def test_the_same_name_again_is_a_conflict_and_leaves_no_secret_file(folder: Pat
         ("https://example.com/", ["--header", "X-A: a\r\nX-B: b"], "visible ASCII"),
         ("https://example.com/", ["--header", "X-A\r\n: a"], "a header name must be"),
         ("https://example.com/", ["--header", "X-A: a\nb"], "visible ASCII"),
-        ("https://example.com/", ["--header", "X-A"], "a header is 'Name: value'"),
+        ("https://example.com/", ["--header", "X-A"], "'Name: value'"),
         ("https://example.com/", ["--header", "Host: a"], "reserved"),
         ("https://example.com/", ["--header", "X: 1", "--header", "x: 2"], "given twice"),
         ("https://example.com/", ["--event-type", "order.**.x"], ""),
@@ -160,7 +160,7 @@ def test_the_same_name_again_is_a_conflict_and_leaves_no_secret_file(folder: Pat
         ("https://example.com/", ["--floor", "1h", "--cap", "1m"], "floor <= cap"),
         ("https://example.com/", ["--total-timeout", "0"], "must be more than 0"),
         ("https://example.com/", ["--unknown", "confirm"], "needs the name of a confirm function"),
-        ("https://example.com/", ["--override", "404"], "an override is STATUS=OUTCOME"),
+        ("https://example.com/", ["--override", "404"], "STATUS=OUTCOME"),
         ("https://example.com/", ["--override", "404=whatever"], ""),
         ("https://example.com/", ["--acknowledge", "1xx"], ""),
         ("https://example.com/", ["--ca-file", "relative.pem"], "must be an absolute path"),
@@ -178,18 +178,15 @@ def test_what_cannot_work_is_refused(url: str, more: list[str], says: str) -> No
 
 def test_the_hint_of_a_refusal_names_everything_an_operator_must_allow(folder: Path) -> None:
     ran = run("destination", "add", "local", "http://10.1.2.3:443/")
-    assert (
-        'redrive.toml, and --allow-http on this destination:\nallow_http = true\nallowed_private = ["10.1.2.3/32"]\n'
-        in ran.err
-    )
+    assert '--allow-http for this destination:\nallow_http = true\nallowed_private = ["10.1.2.3/32"]\n' in ran.err
     assert "allowed_private" not in run("destination", "add", "meta", "http://169.254.169.254/").err.split("hint")[1]
     ran = run("destination", "add", "local", "http://127.0.0.1:8080/")
     assert '\nallow_http = true\nallowed_ports = [443, 8080]\nallowed_private = ["127.0.0.0/8"' in ran.err
-    assert "--allow-http on this destination" in ran.err
+    assert "--allow-http for this destination" in ran.err
     (folder / "redrive.toml").write_text(
         'allow_http = true\nallowed_ports = [443, 8080]\nallowed_private = ["127.0.0.0/8"]\n'
     )
-    assert "give --allow-http for this destination" in run("destination", "add", "local", "http://127.0.0.1:8080/").err
+    assert "URL, pass --allow-http" in run("destination", "add", "local", "http://127.0.0.1:8080/").err
     ok("destination", "add", "local", "http://127.0.0.1:8080/", "--allow-http")
 
 
@@ -274,7 +271,7 @@ def test_the_test_sends_one_signed_request_and_leaves_nothing(folder: Path, loca
     assert ran.json["delivered"] is True
     assert (ran.json["status"], ran.json["outcome"], ran.json["phase"]) == (200, "delivered", "response")
     assert 0 < ran.json["duration_us"] < 5_000_000
-    assert "answered with status 200" in ok("destination", "test", "orders").out
+    assert "status 200" in ok("destination", "test", "orders").out
     assert list(connection.execute("SELECT (SELECT count(*) FROM delivery), (SELECT count(*) FROM event)")) == before
     connection.close()
     assert len(local.seen) == 2

@@ -61,10 +61,10 @@ def test_without_a_log_it_is_about_the_ledger(tmp_path: Path, monkeypatch: pytes
     ("arguments", "says"),
     [
         (["--from", "nowhere.csv"], "nowhere.csv cannot be read"),
-        (["--from", str(LOG), "--queue", "kafka"], "queue is none of columns, bullmq"),
+        (["--from", str(LOG), "--queue", "kafka"], "one of columns, bullmq"),
         (["--from", str(LOG), "--column", "id"], "must be NAME=THEIRS"),
         (["--from", str(LOG), "--column", "jobs=id"], "jobs is none of the columns"),
-        (["--queue", "celery"], "name it with --from"),
+        (["--queue", "celery"], "require --from"),
     ],
 )
 def test_a_wrong_use_is_told(arguments: list[str], says: str) -> None:

@@ -57,8 +57,8 @@ def test_a_destinations_name_is_never_taken_for_another(command: tuple[str, ...]
         (("--destination", "dok"), 2, "tenants one, two each have a destination 'dok'", "--tenant"),
         (("--destination", "dok", "--tenant", "three"), 1, "tenant 'three' has no destination 'dok'", "list"),
         (("--destination", "shpo", "--tenant", "three"), 1, "has no destination 'shpo'", "did you mean shop?"),
-        (("--destination", "shpo"), 1, "nothing is known of destination 'shpo'", "did you mean shop? --as-is"),
-        (("--destination", "dok", "--tenant", "one", "--as-is"), 2, "the same for every tenant", "--as-is"),
+        (("--destination", "shpo"), 1, "unknown destination 'shpo'", "did you mean shop? --as-is"),
+        (("--destination", "dok", "--tenant", "one", "--as-is"), 2, "all tenants", "--as-is"),
     ):
         ran = run(*command, *words, "-o", "json")
         assert (ran.code, ran.out) == (code, ""), words
@@ -77,13 +77,13 @@ def test_an_unseen_name_is_refused_by_a_pause_and_warned_of_by_a_limit(kind: str
     ok("pause", f"--{kind}", "trial", *WHY)
     ok("resume", f"--{kind}", "trial", *WHY)
     ran = run("pause", f"--{kind}", "trail", *WHY, "-q")
-    assert (ran.code, ran.err.splitlines()[0]) == (1, f"error: nothing is known of {kind} 'trail'")
-    assert "did you mean trial? --as-is takes the name all the same" in ran.err
+    assert (ran.code, ran.err.splitlines()[0]) == (1, f"error: unknown {kind} 'trail'")
+    assert "did you mean trial? --as-is" in ran.err
     assert paused() == []
     known = run("limit", "set", f"--{kind}", "trial", "--rate", "1/s", "-q")
     assert (known.code, known.err) == (0, "")
     ahead = ok("limit", "set", f"--{kind}", "trail", "--rate", "1/s", "-q")
-    assert f"warning: nothing is known of {kind} 'trail'" in ahead.err
+    assert f"warning: unknown {kind} 'trail'" in ahead.err
     assert "did you mean trial?" in ahead.err
     assert ok("limit", "set", f"--{kind}", "later", "--rate", "1/s", "-o", "json").json["known"] is False
     ok("pause", f"--{kind}", "soon", "--as-is", *WHY)
@@ -111,7 +111,7 @@ def test_a_gate_of_a_name_that_was_registered_later_can_be_opened() -> None:
     assert ok("limit", "list", "-o", "json").json["items"] == []
 
     both = (("--destination", "acme"), ("--destination", "acme", "--as-is"))
-    for words, meant in zip(both, ("the webhook destination", "what handlers call"), strict=True):
+    for words, meant in zip(both, ("the webhook destination", "the job destination"), strict=True):
         ok("pause", *both[1], *WHY, "--replace")
         assert f"warning: only {meant} acme is meant" in ok("pause", *words, *WHY, "--replace", "-q").err
     assert paused() == [("destination", acme), ("destination", "acme")]

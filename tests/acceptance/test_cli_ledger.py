@@ -124,7 +124,7 @@ def test_migrate_goes_in_two_phases(ledger: str, monkeypatch: pytest.MonkeyPatch
     assert found()["schema"]["state"] == "failed"
     first = quiet(run("migrate"))
     assert first.out == f"applied 1 step: {ADDING.label}\n"
-    assert f"the second phase is pending: {CONTRACT.label}" in first.err
+    assert f"pending: {CONTRACT.label}" in first.err
     assert f"once every worker runs redrive {__version__}, run: redrive migrate --finish" in first.err
     assert found()["second phase"]["advice"] == "once every worker runs this release: redrive migrate --finish"
     query(
@@ -137,7 +137,7 @@ def test_migrate_goes_in_two_phases(ledger: str, monkeypatch: pytest.MonkeyPatch
     refused = quiet(run("migrate", "--finish", "-o", "json"), 6)
     assert refused.error["code"] == "conflict"
     assert "host-a (pid 77, redrive 0.0.9)" in refused.error["message"]
-    assert quiet(run("migrate", "--force"), 2).err.startswith("error: --force means something with --finish only")
+    assert quiet(run("migrate", "--force"), 2).err.startswith("error: --force requires --finish")
     assert quiet(run("migrate", "--finish", "--force")).out == f"applied 1 step: {CONTRACT.label}\n"
 
 

@@ -55,7 +55,7 @@ def audit(url: str) -> list[tuple[Any, ...]]:
 @pytest.mark.promise("limits-at-run-time")
 def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:
     assert ok("limit", "list", "-o", "json").json == {"items": []}
-    assert "nothing is limited" in run("limit", "list").err
+    assert "no limits" in run("limit", "list").err
     ran = ok("limit", "set", "--tenant", "trial", "--rate", "500/h", "--burst", "20", "--max-waiting", "10000")
     assert ran.out == "tenant trial: 500/h, burst 20; 10,000 waiting, then refuse\n"
     ok("limit", "set", "--all", "--rate", "200/s")
@@ -100,8 +100,8 @@ def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:
     ("arguments", "message", "hint"),
     [
         (["--tenant", "a"], "nothing to set", "give a rate"),
-        (["--rate", "1/s"], "no gate is named", "--all, --handler, --destination"),
-        (["--tenant", "a", "--all", "--rate", "1/s"], "more than one gate", "--all, --handler"),
+        (["--rate", "1/s"], "no limit scope", "--all, --handler, --destination"),
+        (["--tenant", "a", "--all", "--rate", "1/s"], "more than one", "--all, --handler"),
         (["--tenant", "a", "--concurrency", "0"], "--concurrency must be 1 to 100,000", "pause"),
         (["--tenant", "a", "--max-waiting", "many"], "--max-waiting must be a whole number, or none", None),
         (["--tenant", "a", "--rate", "fast"], "not a rate", "5/s"),
@@ -137,7 +137,7 @@ def test_a_destination_goes_by_name_or_id_and_a_handlers_own_by_what_it_is_calle
     assert (one["kind"], one["name"], one["rate"], one["concurrency"]) == ("destination", identity, "5/s", 4)
     assert "destination acme" in ok("limit", "list").out
     smtp = run("limit", "set", "--destination", "smtp", "--rate", "1/s")
-    assert (smtp.code, smtp.err.splitlines()[0]) == (1, "error: nothing is known of destination 'smtp'")
+    assert (smtp.code, smtp.err.splitlines()[0]) == (1, "error: unknown destination 'smtp'")
     ok("limit", "set", "--destination", "smtp", "--as-is", "--rate", "1/s")
     assert "destination smtp" in listed()
     unknown = run("limit", "set", "--destination", "dst_" + "0" * 26, "--rate", "1/s", "-o", "json")

@@ -90,7 +90,7 @@ def test_every_face_shows_a_pause(folder: Path) -> None:
     assert pause["paused_at"] == made["paused_at"]
     text = ok("status").out
     assert "tenant default is paused by ada since" in text
-    assert "until somebody resumes it: why not; ages stand still" in text
+    assert "until resumed: why not; expiry is suspended" in text
 
     items = {item["id"]: item["paused"] for item in ok("delivery", "list", "-o", "json").json["items"]}
     assert items == {delivery: True, other: False}
@@ -102,7 +102,7 @@ def test_every_face_shows_a_pause(folder: Path) -> None:
     assert shown["paused"] is True
     assert [one["reason"] for one in shown["pauses"]] == ["why not"]
     assert "paused: tenant default is paused by ada since" in shown["explanation"]
-    assert "its age stands still meanwhile" in shown["explanation"]
+    assert "does not expire" in shown["explanation"]
     facts = ok("delivery", "show", delivery).out
     assert "paused by ada" in facts
     assert "paused" in next(line for line in facts.splitlines() if line.startswith("state"))
@@ -179,12 +179,12 @@ def test_resuming_tells_what_may_be_done_twice(folder: Path) -> None:
         for gate in (["--all"], ["--tenant", "acme"], ["--handler", "webhook"], ["--destination", "bank"]):
             ok("pause", *gate, "--reason", "moving", env=there)
             looked = ok("resume", *gate, "--dry-run", env=there)
-            assert "2 of what waits there may have taken effect already" in looked.err
+            assert "2 of the waiting deliveries" in looked.err
             assert ok("status", "-o", "json", env=there).json["pauses"] != [], "nothing was resumed"
             done = ok("resume", *gate, "--reason", "there", "-o", "json", env=there).json
             assert done["in_doubt"] == {"count": 2, "more": False}
         ok("pause", "--tenant", "zoe", "--as-is", "--reason", "moving", env=there)
-        assert "may have taken" not in ok("resume", "--tenant", "zoe", "--reason", "there", env=there).err
+        assert "taken effect" not in ok("resume", "--tenant", "zoe", "--reason", "there", env=there).err
 
 
 @pytest.mark.promise("console-doubts")
@@ -204,8 +204,8 @@ def test_of_doubts_the_gate_is_asked_that_is_paused(folder: Path) -> None:
     [
         (["pause", "--all"], 2, "reason"),
         (["pause", "--all", "--reason", " "], 2, "a reason is required"),
-        (["pause", "--reason", "x"], 2, "no gate is named"),
-        (["pause", "--all", "--tenant", "a", "--reason", "x"], 2, "more than one gate"),
+        (["pause", "--reason", "x"], 2, "no limit scope"),
+        (["pause", "--all", "--tenant", "a", "--reason", "x"], 2, "more than one"),
         (["pause", "--all", "--reason", "x", "--for", "soon"], 2, "--for is not a duration"),
         (["pause", "--all", "--reason", "x", "--for", "0s"], 2, "greater than zero"),
         (["pause", "--all", "--reason", "x", "--age", "slow"], 2, "age"),
@@ -239,7 +239,7 @@ def test_a_second_pause_says_by_whom_and_replaces_on_request(folder: Path) -> No
 def test_one_delivery_is_held_and_released(folder: Path) -> None:
     suspect, valid = enqueue("a"), enqueue("b")
     held = ok("delivery", "hold", suspect, "--reason", "suspect", "--actor", "ada")
-    assert "is held; its age runs on" in held.out
+    assert "still expires" in held.out
     with worker(folder):
         until(lambda: done(valid))
     assert state(suspect) == "waiting"

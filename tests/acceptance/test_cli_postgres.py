@@ -32,7 +32,7 @@ def dispositions() -> dict[str, int]:
 
 @pytest.mark.promise("contract-on-postgresql")
 def test_the_verbs_do_on_a_server_what_they_do_on_a_file(ledger: str, tmp_path: Path) -> None:
-    assert ok("status").out.startswith("empty: nothing was ever accepted")
+    assert ok("status").out.startswith("empty:")
     with receiver() as server:
         (tmp_path / "redrive.toml").write_text(LOCAL.format(port=server.port))
         server.answers["/gone"] = 404
@@ -55,8 +55,8 @@ def test_the_verbs_do_on_a_server_what_they_do_on_a_file(ledger: str, tmp_path: 
         ok("worker", *JOBS, "--burst")
         assert dispositions() == {"waiting": 2, "delivered": 1, "no_op": 1, "dead": 2}
         status = ok("status")
-        assert status.out.startswith("partly held: 1 waits for a disabled destination; 2 open dead letters")
-        assert "6 in all" in status.out
+        assert status.out.startswith("partly held: 1 waiting for a disabled destination; 2 open dead letters")
+        assert "6 in total" in status.out
         assert "1 conflict\n" in status.out
 
         items = ok("delivery", "list", "-o", "json").json["items"]

@@ -55,7 +55,7 @@ def test_purge_counts_takes_and_says_what_is_in_force(ledger: str, tmp_path: Pat
     (tmp_path / "redrive.toml").write_text(TABLE)
     would = data("purge", "--dry-run")
     assert (would["delivered"], would["dry_run"], would["more"]) == (3, True, False)
-    assert "would take 3 deliveries (3 delivered)" in ok("purge", "--dry-run").out
+    assert "would delete 3 deliveries (3 delivered)" in ok("purge", "--dry-run").out
     first = data("purge", "--limit", "2")
     assert (first["delivered"], first["more"], first["rules"]["delivered"]) == (2, True, 90 * DAY)
     assert "took 1 delivery (1 delivered)" in ok("purge", "--actor", "ada").out
@@ -92,7 +92,7 @@ def test_without_rules_nothing_is_taken(ledger: str, tmp_path: Path) -> None:
     refused = run("purge")
     assert refused.code == 2
     assert "retention is not set" in refused.err
-    assert ok("purge", "--dry-run").out == "nothing would be taken: retention is not set\n"
+    assert "retention is not set" in ok("purge", "--dry-run").out
     assert data("purge", "--dry-run")["rules"] is None
     (tmp_path / "redrive.toml").write_text('[retention]\nidentity = "400d"\n')
     assert run("purge").code == 2

@@ -64,7 +64,7 @@ def test_a_410_is_told_to_everybody_who_looks(folder: Path, local: Receiver) -> 
     assert told["disabled_at"].endswith("Z")
 
     story = ok("delivery", "timeline", gone)
-    assert "it answered 410 Gone, which disabled destination orders" in story.out.splitlines()[0]
+    assert "410 Gone response disabled destination orders" in story.out.splitlines()[0]
     assert "last gone; 410 Gone disabled its destination" in story.out
     ok("destination", "enable", "orders")
     assert ok("status", "-o", "json").json["disabled"] == []
@@ -159,7 +159,7 @@ def test_a_success_that_came_too_late_says_not_to_send_again(desk: Desk) -> None
     )
     desk.end(lease, OK)
     confirmed = (
-        r"\| the receiver did confirm it late, at 20\S+ \S+Z \(now\): do not send it again; close it: redrive dead"
+        r"\| the receiver confirmed it late, at 20\S+ \S+Z \(now\): do not send it again; close it: redrive dead"
     )
     assert re.search(confirmed, sentence(desk, seq))
 
@@ -175,7 +175,7 @@ def test_a_job_is_answered_for_by_its_handler(desk: Desk) -> None:
     desk.pass_time(HOUR)
     desk.reap()
     assert [sentence(desk, seq).rpartition("; ")[2] for seq in (refused, unsure, aged)] == [
-        "no attempt can have taken effect, by what handler job reported",
+        "no attempt can have taken effect, according to handler job",
         "attempts 1, 2, 3 may have taken effect: check what handler job did, "
         "or rely on its deduplication by delivery ID",
         "no attempt can have taken effect",
@@ -245,15 +245,15 @@ def test_repeats_are_counted_in_deliveries(folder: Path, local: Receiver) -> Non
         ok("destination", "add", name, local.url("/ok"), "--allow-http")
     for _ in range(2):
         again = ok("publish", "order.paid", "{}", "--event-id", "1").out.splitlines()[0]
-    assert again.endswith("nothing was added (2 deliveries repeated)")
-    assert re.search("deliveries repeated +2 with the same payload, 0 conflicts", ok("status").out)
+    assert again.endswith("nothing was added (2 deliveries deduplicated)")
+    assert re.search("deduplicated +2 with the same payload, 0 conflicts", ok("status").out)
 
 
 @pytest.mark.promise("cli-mistakes-named")
 def test_a_token_in_a_url_is_warned_of_and_never_repeated(folder: Path, local: Receiver) -> None:
     url = local.url("/ok?region=eu&access_token=s3cr3t")
     warned = ok("destination", "add", "orders", url, "--allow-http")
-    assert "warning: the URL's parameter access_token looks like a credential" in warned.err
+    assert "warning: URL parameter access_token" in warned.err
     assert "s3cr3t" not in warned.err + warned.out
     assert "warning" not in ok("destination", "change", "orders", "--max-attempts", "3").err
     assert "parameter sig looks" in ok("destination", "change", "orders", "--url", local.url("/ok?sig=1")).err

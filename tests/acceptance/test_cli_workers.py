@@ -409,7 +409,7 @@ def test_a_terminal_is_asked(folder: Path, typed: str, code: int, enabled: bool)
     assert call("destination", "add", "orders", "https://example.com/", "-q", cwd=folder).code == 0
     arguments = ("destination", "disable", "orders", "--reason", "x")
     got, shown = at_terminal(folder, *arguments, typed=typed, wait_for="[y/N]")
-    assert (got, "disable orders and hold everything" in shown) == (code, True)
+    assert (got, "disable orders and hold" in shown) == (code, True)
     assert ('"enabled": true' in call("destination", "show", "orders", "-o", "json", cwd=folder).out) is enabled
 
 

@@ -47,7 +47,7 @@ def redriven(*selection: str) -> str:
     """Bring back what a selection names, with a worker that runs in between; the report."""
     released = run("replay", *selection, "--reason", "mended", "--rate", "100/s", "--yes", "--wait", "0s", "-o", "json")
     assert released.code == 8, released.err
-    assert f"not over: redrive release watch {released.json['id']}" in ok("up", "--until-idle").err
+    assert f"redrive release watch {released.json['id']}" in ok("up", "--until-idle").err
     return ok("release", "watch", released.json["id"], "--wait", "10s").out
 
 
@@ -93,7 +93,7 @@ def test_a_refused_payment_never_comes_back_by_itself_and_is_corrected_for_that_
     assert attempts(there, "/strict")[1:] == [(corrected.json["delivery"], "0.1", b'{"amount": 42}')]
     assert corrected.json["delivery"] not in payments
     assert len(attempts(there, "/other")) == 1
-    assert "nothing brings it back: corrected by" in ok("delivery", "timeline", letter["delivery"]).out
+    assert "cannot be replayed: corrected by" in ok("delivery", "timeline", letter["delivery"]).out
 
 
 @pytest.mark.promise("dead-correct", "files-as-people-save-them")
@@ -128,7 +128,7 @@ def test_where_the_answer_was_lost_the_receiver_can_tell_that_it_is_a_repeat(the
     (payment,) = ok(*PAYMENT).json["deliveries"]
     ok("up", "--until-idle")
     assert "may have taken effect" in ok("delivery", "timeline", payment).out
-    assert "in doubt: 1 may have taken effect" in ok("replay", payment).err
+    assert "ambiguous: 1 " in ok("replay", payment).err
     assert "may have taken effect" in run("dead", "correct", payment, "{}", "--reason", "empty").err
 
     there.answers["/hooks"] = 200

@@ -220,7 +220,7 @@ def test_a_webhook_does_not_go_out_when_its_hold_is_over(desk: Desk, app: Redriv
             act(waiting[0], reason="looked")
     assert desk.reserve(10) == []
     assert [(one.state, one.why) for one in releases.reasons(view.id)] == [("skipped", "held")]
-    assert explain_status(app.operations.status()).startswith("idle: nothing waits; 4 ")
+    assert explain_status(app.operations.status()).startswith("idle: no pending deliveries; 4 ")
     sound(desk)
 
 

@@ -53,7 +53,6 @@ def test_the_main_commands_have_examples_and_all_examples_parse() -> None:
         ("redrive replay", "", "--doubts-settled", "--allow-ambiguous"),
         ("redrive dead correct", "dlv_1 {} --reason x", "--doubts-settled", "--allow-ambiguous"),
         ("redrive pause", "--reason x", "--as-is", "--literal-name"),
-        ("redrive up", "", "--solo-children 2", "--max-isolated 2"),
         ("redrive token create", "--role viewer", "--only acme", "--only-tenant acme"),
     ],
 )

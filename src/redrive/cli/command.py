@@ -84,7 +84,6 @@ SETTINGS: Final[Mapping[str, Any]] = {
     "solo_children": _setting(
         str | None,
         "--solo-children",
-        "--max-isolated",
         text="Maximum isolated processes for jobs suspected of crashing a worker; 0 disables isolation (default: 8, "
         "or one per slot if fewer)",
         metavar="N",

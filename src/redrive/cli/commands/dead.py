@@ -28,7 +28,13 @@ Ids = Annotated[
 FILTERS: Mapping[str, Any] = {
     **COMMON_FILTERS,
     "cause": Annotated[
-        Cause | None, typer.Option("--cause", help="Filter by the reason for dead-lettering", rich_help_panel=_PANEL)
+        Cause | None,
+        typer.Option(
+            "--cause",
+            help=f"Filter by the reason for dead-lettering: {', '.join(Cause)}",
+            metavar="CAUSE",
+            rich_help_panel=_PANEL,
+        ),
     ],
     "status": Annotated[
         int | None,

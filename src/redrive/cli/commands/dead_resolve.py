@@ -72,6 +72,7 @@ def correct(
             "--doubts-settled",
             "--allow-ambiguous",
             help="Proceed although the original delivery may have taken effect. Check with the receiver first",
+            rich_help_panel="Duplicate risk",
         ),
     ] = False,
 ) -> int | None:

@@ -57,8 +57,8 @@ SELECTION: Final[Mapping[str, Any]] = {name: option for name, option in FILTERS.
 _PANEL: Final = "Replay options"
 
 
-def _how(annotation: Any, flag: str, text: str, *aliases: str, **more: Any) -> Any:
-    return Annotated[annotation, typer.Option(flag, *aliases, help=text, rich_help_panel=_PANEL, **more)]
+def _how(annotation: Any, flag: str, text: str, *aliases: str, panel: str = _PANEL, **more: Any) -> Any:
+    return Annotated[annotation, typer.Option(flag, *aliases, help=text, rich_help_panel=panel, **more)]
 
 
 PACING: Final[Mapping[str, Any]] = {
@@ -80,6 +80,7 @@ PACING: Final[Mapping[str, Any]] = {
         "--doubts-settled",
         "Include the deliveries left out because they may already have taken effect. Check with the receiver first",
         "--allow-ambiguous",
+        panel="Duplicate risk",
     ),
     "generations": _how(
         int | None,
