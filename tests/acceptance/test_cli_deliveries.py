@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import os
+import re
 import sqlite3
 import sys
 from collections.abc import Iterator
@@ -271,8 +272,6 @@ def test_sentences_of_what_has_ended(folder: Path, local: Receiver) -> None:
         (jobs["no_op"], rf"no_op: there was nothing to do at attempt 1 of 3, .* {stamp} \| no action.*"),
         (cancelled, rf"cancelled by ann@desk {stamp}: not wanted, after 0 of 3 attempts \| .*cannot be replayed"),
     ):
-        import re
-
         assert re.fullmatch(pattern, sentence(delivery)), sentence(delivery)
 
     entries = ok("delivery", "timeline", hook, "-o", "json").json["entries"]

@@ -50,8 +50,8 @@ def test_the_main_commands_have_examples_and_all_examples_parse() -> None:
 @pytest.mark.parametrize(
     ("path", "required", "flag", "alias"),
     [
-        ("redrive replay", "", "--doubts-settled", "--allow-ambiguous"),
-        ("redrive dead correct", "dlv_1 {} --reason x", "--doubts-settled", "--allow-ambiguous"),
+        ("redrive replay", "", "--doubts-settled", "--allow-in-doubt"),
+        ("redrive dead correct", "dlv_1 {} --reason x", "--doubts-settled", "--allow-in-doubt"),
         ("redrive pause", "--reason x", "--as-is", "--literal-name"),
         ("redrive token create", "--role viewer", "--only acme", "--only-tenant acme"),
     ],

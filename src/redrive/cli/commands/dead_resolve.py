@@ -70,7 +70,7 @@ def correct(
         bool,
         typer.Option(
             "--doubts-settled",
-            "--allow-ambiguous",
+            "--allow-in-doubt",
             help="Proceed although the original delivery may have taken effect. Check with the receiver first",
             rich_help_panel="Duplicate risk",
         ),

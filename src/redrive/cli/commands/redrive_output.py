@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 WHY: Final[Mapping[str, str]] = {
     LeftOut.APPLIED: "took effect",
-    LeftOut.IN_DOUBT: "may have taken effect and cannot be deduplicated: check them, then pass --allow-ambiguous",
+    LeftOut.IN_DOUBT: "may have taken effect and cannot be deduplicated: check them, then pass --allow-in-doubt",
     LeftOut.ELSEWHERE: "are in another replay: find it with redrive plan list, then run or end it",
     LeftOut.DESTINATION_DISABLED: "have a disabled destination: redrive destination enable NAME",
     LeftOut.PAUSED: "are paused: for details, see redrive why",
@@ -79,7 +79,7 @@ PACING: Final[Mapping[str, Any]] = {
         bool,
         "--doubts-settled",
         "Include the deliveries left out because they may already have taken effect. Check with the receiver first",
-        "--allow-ambiguous",
+        "--allow-in-doubt",
         panel="Duplicate risk",
     ),
     "generations": _how(
@@ -170,7 +170,7 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
     safe = sum(group.in_doubt for group in found.groups if group.recognised)
     if found.in_doubt > safe:
         out.note(
-            f"ambiguous: {found.in_doubt - safe:,} may have taken effect; receivers that do not deduplicate by "
+            f"in doubt: {found.in_doubt - safe:,} may have taken effect; receivers that do not deduplicate by "
             "webhook-id may process these twice"
         )
     if safe:
