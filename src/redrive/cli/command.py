@@ -22,16 +22,16 @@ from redrive.errors import ConfigError, InvalidInput, RedriveError
 from redrive.ledger.queries.criteria import CHOOSING, refuse_empty
 
 INTERRUPTED: Final = 130
-_GLOBAL: Final = "Global options"
-_LAYERS: Final = "Settings (also in REDRIVE_* variables and redrive.toml)"
+_GLOBAL_PANEL: Final = "Global options"
+_SETTINGS_PANEL: Final = "Settings (also in REDRIVE_* variables and redrive.toml)"
 
 
 def _setting(annotation: Any, *flags: str, text: str, metavar: str | None = None) -> Any:
-    return Annotated[annotation, typer.Option(*flags, help=text, metavar=metavar, rich_help_panel=_LAYERS)]
+    return Annotated[annotation, typer.Option(*flags, help=text, metavar=metavar, rich_help_panel=_SETTINGS_PANEL)]
 
 
-def _everywhere(annotation: Any, *flags: str, text: str, **more: Any) -> Any:
-    return Annotated[annotation, typer.Option(*flags, help=text, rich_help_panel=_GLOBAL, **more)]
+def _global_option(annotation: Any, *flags: str, text: str, **more: Any) -> Any:
+    return Annotated[annotation, typer.Option(*flags, help=text, rich_help_panel=_GLOBAL_PANEL, **more)]
 
 
 SETTINGS: Final[Mapping[str, Any]] = {
@@ -140,14 +140,16 @@ SETTINGS: Final[Mapping[str, Any]] = {
     ),
 }
 GLOBAL: Final[Mapping[str, Any]] = {
-    "config": _everywhere(str | None, "--config", text="Configuration file (default: redrive.toml)", metavar="FILE"),
-    "profile": _everywhere(
+    "config": _global_option(str | None, "--config", text="Configuration file (default: redrive.toml)", metavar="FILE"),
+    "profile": _global_option(
         str | None, "--profile", text="Apply the profile.NAME table of the configuration file", metavar="NAME"
     ),
-    "output": _everywhere(Mode | None, "--output", "-o", text="Output format (default: table)"),
-    "quiet": _everywhere(bool, "--quiet", "-q", text="Hide progress and informational messages"),
-    "verbose": _everywhere(int, "--verbose", "-v", text="Log more detail to stderr; -vv adds debug logs", count=True),
-    "no_input": _everywhere(bool, "--no-input", text="Fail instead of prompting for confirmation"),
+    "output": _global_option(Mode | None, "--output", "-o", text="Output format (default: table)"),
+    "quiet": _global_option(bool, "--quiet", "-q", text="Hide progress and informational messages"),
+    "verbose": _global_option(
+        int, "--verbose", "-v", text="Log more detail to stderr; -vv adds debug logs", count=True
+    ),
+    "no_input": _global_option(bool, "--no-input", text="Fail instead of prompting for confirmation"),
 }
 REMOTE: Final = ("redrive.client.", "redrive.cli.remote")
 _NOT_REMOTE: Final = "run it with a database URL: --ledger sqlite:///... or postgresql://..."
@@ -223,7 +225,7 @@ def command(
 
             raise typer.Exit(_run(ctx, session, call))
 
-        _take(run, list(own.values()), {**(options or {}), **flags, **GLOBAL})
+        _set_signature(run, list(own.values()), {**(options or {}), **flags, **GLOBAL})
         group.command(name, cls=Command, help=_help(function), hidden=hidden)(run)
         return run
 
@@ -252,7 +254,7 @@ def default(group: typer.Typer, *, settings: Sequence[str] = ()) -> Callable[[Ca
                     ctx.fail(f"{ctx.invoked_subcommand} does not accept --{name.replace('_', '-')}")
                 ctx.obj = {**(ctx.obj or {}), name: value}
 
-        _take(run, list(own.values()), {**flags, **GLOBAL})
+        _set_signature(run, list(own.values()), {**flags, **GLOBAL})
         group.callback(invoke_without_command=True, help=_help(function))(run)
 
     return attach
@@ -281,11 +283,11 @@ def root(group: typer.Typer, version: Any, text: str) -> None:
         ctx.obj = {name: value for name, value in given.items() if value != _FALSY.get(name)}
 
     own = inspect.Parameter("version", inspect.Parameter.KEYWORD_ONLY, default=False, annotation=version)
-    _take(callback, [own], {**flags, **GLOBAL})
+    _set_signature(callback, [own], {**flags, **GLOBAL})
     group.callback(help=text)(callback)
 
 
-def _take(function: Callable[..., Any], own: list[inspect.Parameter], options: Mapping[str, Any]) -> None:
+def _set_signature(function: Callable[..., Any], own: list[inspect.Parameter], options: Mapping[str, Any]) -> None:
     """Give ``function`` the signature that Typer reads."""
     keyword = inspect.Parameter.KEYWORD_ONLY
     parameters = [inspect.Parameter("ctx", inspect.Parameter.POSITIONAL_OR_KEYWORD, annotation=typer.Context)]
@@ -316,7 +318,7 @@ def _session(ctx: typer.Context, given: dict[str, Any], flags: Mapping[str, Any]
     )
 
 
-def _as_typed(ctx: typer.Context, exc: RedriveError) -> None:
+def _name_flag_in_error(ctx: typer.Context, exc: RedriveError) -> None:
     """Replace the parameter name that starts an error message with the flag that the user typed."""
     name = exc.param or ""
     flag = f"--{name.replace('_', '-')}"
@@ -340,7 +342,7 @@ def _run(ctx: typer.Context, session: Session, function: Callable[[], int | None
             session.close()
         sys.stdout.flush()
     except RedriveError as exc:
-        _as_typed(ctx, exc)
+        _name_flag_in_error(ctx, exc)
         out.error(exc)
         if out.verbosity > 0 and exc.__cause__ is not None and out.is_table:
             traceback.print_exception(exc.__cause__)

@@ -103,7 +103,7 @@ def _last(known: Known) -> str:
     return f", last {reason(last)} from {known.target} {_at(last.ended_at, known.now)}"
 
 
-def _of(view: DeliveryView) -> str:
+def _attempts_used(view: DeliveryView) -> str:
     run = f" in generation {view.generation}" if view.generation else ""
     return f"{view.attempt} of {plural(view.max_attempts, 'attempt')}{run}"
 
@@ -113,7 +113,7 @@ def _dead(known: Known) -> tuple[str, str]:
     letters = [entry for entry in known.entries if entry.kind == "dead_letter"]
     facts = letters[-1].facts if letters else {}
     cause = facts.get("cause", "dead")
-    why = f"dead: {cause} after {_of(view)}{_last(known)}"
+    why = f"dead: {cause} after {_attempts_used(view)}{_last(known)}"
     if cause == "age_exhausted":
         why += f"; it reached max_age {_at(view.deadline_at, known.now)}"
     elif not _last(known) and facts.get("category"):
@@ -157,7 +157,7 @@ def _waiting(known: Known) -> tuple[str, str]:
     view = known.view
     ends = f"it will be dead-lettered if still waiting at {utc(view.deadline_at)}"
     if view.hold == "destination_disabled":
-        why = f"held: destination {known.target} is disabled, after {_of(view)}{_last(known)}"
+        why = f"held: destination {known.target} is disabled, after {_attempts_used(view)}{_last(known)}"
         return why, f"to send it, enable the destination (redrive destination enable {known.target}); {ends}"
     if view.hold is not None:
         held = [e for e in known.entries if e.kind == "held" and e.facts.get("hold") == view.hold]
@@ -165,13 +165,16 @@ def _waiting(known: Known) -> tuple[str, str]:
         if held:
             facts, at = held[-1].facts, held[-1].at
             why = f"held by {facts.get('actor')} since {utc(at)} ({ago(at, known.now)}): {facts.get('reason')}"
-        why += f", after {_of(view)}{_last(known)}"
+        why += f", after {_attempts_used(view)}{_last(known)}"
         return why, f"to run it, remove the hold (redrive delivery release {view.id}); {ends}"
     if known.paused:
         text = "; ".join(pause_text(pause, known.names, known.now) for pause in known.paused)
         still = any(pause.age == "stop" for pause in known.paused)
         stays = "it does not expire while paused" if still else ends
-        return f"paused: {text}, after {_of(view)}{_last(known)}", f"it runs once every pause has ended; {stays}"
+        return (
+            f"paused: {text}, after {_attempts_used(view)}{_last(known)}",
+            f"it runs once every pause has ended; {stays}",
+        )
     following = view.attempt + 1
     if view.attempt == 0:
         why = (
@@ -182,7 +185,7 @@ def _waiting(known: Known) -> tuple[str, str]:
         if view.deferrals:
             why += f", deferred {plural(view.deferrals, 'time')} ({view.last_category})"
     else:
-        why = f"waiting: {_of(view)} failed{_last(known)}"
+        why = f"waiting: {_attempts_used(view)} failed{_last(known)}"
     if view.available_at > known.now:
         then = f"attempt {following} of {view.max_attempts} is due {_at(view.available_at, known.now)}"
     else:
@@ -200,7 +203,7 @@ def _waiting(known: Known) -> tuple[str, str]:
 def _leased(known: Known) -> tuple[str, str]:
     view = known.view
     since = f" since {utc(view.started_at)} ({ago(view.started_at, known.now)})" if view.started_at is not None else ""
-    why = f"running: {_of(view)}, in progress{since} on {view.worker or 'a worker'}"
+    why = f"running: {_attempts_used(view)}, in progress{since} on {view.worker or 'a worker'}"
     if view.lease_expires_at is None:
         return why, "the worker will record the outcome"
     if view.lease_expires_at <= known.now:
@@ -216,7 +219,7 @@ def _delivered(known: Known) -> tuple[str, str]:
     view = known.view
     mine = [a for a in known.attempts if a.outcome in ("delivered", "no_op")]
     if not mine:
-        return f"{view.disposition}: after {_of(view)}", "no action needed"
+        return f"{view.disposition}: after {_attempts_used(view)}", "no action needed"
     last = mine[-1]
     word = "delivered" if view.disposition == "delivered" else "no_op: there was nothing to do"
     shown = f"{word} at attempt {last.number} of {view.max_attempts}"
@@ -232,7 +235,7 @@ def _cancelled(known: Known) -> tuple[str, str]:
         who = f" by {actor}" if actor else ""
         who += f" {_at(ends[-1].at, known.now)}"
         who += f": {why}" if why else ""
-    return f"cancelled{who}, after {_of(known.view)}", "a cancelled delivery cannot be replayed"
+    return f"cancelled{who}, after {_attempts_used(known.view)}", "a cancelled delivery cannot be replayed"
 
 
 _WHY = {
@@ -252,7 +255,7 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
     """
     names = names or {}
     due, dead = view.due, view.dead_letters_open
-    oldest = f", the oldest for {span(_whole(view.oldest_due_us))}" if view.oldest_due_us else ""
+    oldest = f", the oldest for {span(_whole_seconds(view.oldest_due_us))}" if view.oldest_due_us else ""
     letters = f"{dead} open dead {'letter' if dead.count == 1 and not dead.more else 'letters'}"
     open_letters = f"; {letters}" if dead.count else ""
     dead_next = "see why: redrive dead count" if dead.count else "nothing to do"
@@ -295,7 +298,7 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
     if due.count and closed:
         more = f", and {view.closed_total - 1:,} more blocked" if view.closed_total > 1 else ""
         worst = "stopped" if view.closed[0].kind == "all" else "partly stopped"
-        return f"{worst}: {closed[0]}{more}{open_letters} | {_ask(view.closed[0], names)}"
+        return f"{worst}: {closed[0]}{more}{open_letters} | {_diagnostic_command(view.closed[0], names)}"
     if due.count:
         return f"working: {due} due{oldest}, {plural(len(view.workers), 'worker')}{open_letters} | {dead_next}"
     live = view.dispositions["waiting"].count + view.dispositions["leased"].count
@@ -310,7 +313,7 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
     return "idle: all deliveries have finished | nothing to do"
 
 
-def _ask(view: GateView, names: Mapping[str, str]) -> str:
+def _diagnostic_command(view: GateView, names: Mapping[str, str]) -> str:
     """Return the command that shows why a limit scope is blocked."""
     if view.kind == "credential":
         return "redrive limit list"
@@ -325,7 +328,7 @@ def _wait(count: Count) -> str:
     return f"{counted(count, 'delivery')} {'is' if count == Count(1) else 'are'} waiting"
 
 
-def _whole(us: int | None) -> int:
+def _whole_seconds(us: int | None) -> int:
     """Round a duration of ten seconds or more down to whole seconds, for display."""
     value = us or 0
     return value if value < 10_000_000 else value - value % 1_000_000

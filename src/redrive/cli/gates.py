@@ -109,8 +109,8 @@ def _named(options: Mapping[str, Any]) -> Gate:
             )
         named.remove("tenant")
     if len(named) != 1:
-        said = "more than one limit scope was selected" if named else "no limit scope was selected"
-        raise InvalidInput(said, param="gate", hint=HINT)
+        message = "more than one limit scope was selected" if named else "no limit scope was selected"
+        raise InvalidInput(message, param="gate", hint=HINT)
     kind = named[0]
     if kind == "everything":
         return Gate(GateKind.ALL)

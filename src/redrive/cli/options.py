@@ -13,10 +13,10 @@ from redrive.domain.policy import Jitter, OnUnknown, Policy
 from redrive.errors import ConfigError, InvalidInput
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
-_WHAT: Final = "Events and signing"
+_EVENTS: Final = "Events and signing"
 _RETRY: Final = "Retry policy"
-_WIRE: Final = "Connection"
-_ANSWER: Final = "Response handling"
+_CONNECTION: Final = "Connection"
+_RESPONSE: Final = "Response handling"
 
 
 def _option(annotation: Any, name: str, panel: str, text: str, metavar: str | None = None) -> Any:
@@ -34,21 +34,24 @@ def _many(name: str, panel: str, text: str, metavar: str = "TEXT") -> Any:
 OPTIONS: Final[Mapping[str, Any]] = {
     "event_types": _many(
         "--event-type",
-        _WHAT,
+        _EVENTS,
         "Event type to subscribe to, such as order.paid, order.* or order.** (default: all)",
         "FILTER",
     ),
     "scope": _one(
-        "--scope", _WHAT, "Label within the tenant, such as a project, for deliveries whose event has no scope", "NAME"
+        "--scope",
+        _EVENTS,
+        "Label within the tenant, such as a project, for deliveries whose event has no scope",
+        "NAME",
     ),
     "headers": _many(
         "--header",
-        _WHAT,
+        _EVENTS,
         "Header to send with every request, with credentials written as 'Name: env:VAR'",
         "'NAME: VALUE'",
     ),
-    "secrets": _many("--secret", _WHAT, "Reference to a signing secret: env:NAME or file:/path", "REF"),
-    "generate_secret": _one("--generate-secret", _WHAT, "Write a new signing secret to this file and use it", "FILE"),
+    "secrets": _many("--secret", _EVENTS, "Reference to a signing secret: env:NAME or file:/path", "REF"),
+    "generate_secret": _one("--generate-secret", _EVENTS, "Write a new signing secret to this file and use it", "FILE"),
     "max_attempts": _option(int, "--max-attempts", _RETRY, "Maximum attempts, including the first (default: 24)", "N"),
     "max_age": _one(
         "--max-age",
@@ -76,69 +79,71 @@ OPTIONS: Final[Mapping[str, Any]] = {
         "Name of the @app.confirm function that checks whether an attempt took effect, for --unknown confirm",
         "NAME",
     ),
-    "url": _one("--url", _WIRE, "URL that receives the webhooks", "URL"),
+    "url": _one("--url", _CONNECTION, "URL that receives the webhooks", "URL"),
     "allow_http": _option(
         bool,
         "--allow-http/--no-allow-http",
-        _WIRE,
+        _CONNECTION,
         "Allow a plain HTTP URL; also requires the allow_http setting (default: off)",
     ),
-    "dns": _one("--dns-timeout", _WIRE, "DNS lookup timeout (default: 5s)", "TIME"),
-    "connect": _one("--connect-timeout", _WIRE, "TCP connection timeout (default: 5s)", "TIME"),
-    "tls": _one("--tls-timeout", _WIRE, "TLS handshake timeout (default: 5s)", "TIME"),
-    "first_byte": _one("--first-byte-timeout", _WIRE, "Timeout for the first response byte (default: 15s)", "TIME"),
-    "total": _one("--total-timeout", _WIRE, "Timeout for the whole request (default: 30s)", "TIME"),
-    "ca_file": _one("--ca-file", _WIRE, "Absolute path of a PEM CA bundle (default: the system's)", "PATH"),
+    "dns": _one("--dns-timeout", _CONNECTION, "DNS lookup timeout (default: 5s)", "TIME"),
+    "connect": _one("--connect-timeout", _CONNECTION, "TCP connection timeout (default: 5s)", "TIME"),
+    "tls": _one("--tls-timeout", _CONNECTION, "TLS handshake timeout (default: 5s)", "TIME"),
+    "first_byte": _one(
+        "--first-byte-timeout", _CONNECTION, "Timeout for the first response byte (default: 15s)", "TIME"
+    ),
+    "total": _one("--total-timeout", _CONNECTION, "Timeout for the whole request (default: 30s)", "TIME"),
+    "ca_file": _one("--ca-file", _CONNECTION, "Absolute path of a PEM CA bundle (default: the system's)", "PATH"),
     "client_cert_file": _one(
-        "--client-cert-file", _WIRE, "Absolute path of the PEM client certificate for mutual TLS", "PATH"
+        "--client-cert-file", _CONNECTION, "Absolute path of the PEM client certificate for mutual TLS", "PATH"
     ),
     "client_key_file": _one(
-        "--client-key-file", _WIRE, "Absolute path of the client certificate's private key", "PATH"
+        "--client-key-file", _CONNECTION, "Absolute path of the client certificate's private key", "PATH"
     ),
-    "proxy": _one("--proxy", _WIRE, "HTTP CONNECT proxy to send requests through", "HOST:PORT"),
+    "proxy": _one("--proxy", _CONNECTION, "HTTP CONNECT proxy to send requests through", "HOST:PORT"),
     "proxy_authorization": _one(
-        "--proxy-authorization", _WIRE, "Reference to the proxy's credentials: env:NAME or file:/path", "REF"
+        "--proxy-authorization", _CONNECTION, "Reference to the proxy's credentials: env:NAME or file:/path", "REF"
     ),
     "credential_scope": _one(
         "--credential-scope",
-        _WIRE,
+        _CONNECTION,
         "Name shared by destinations that use one account at the receiver; a 429 from one throttles them all",
         "NAME",
     ),
     "acknowledge": _one(
-        "--acknowledge", _ANSWER, "HTTP statuses that count as delivered, such as 200-204 (default: 2xx)", "STATUSES"
+        "--acknowledge", _RESPONSE, "HTTP statuses that count as delivered, such as 200-204 (default: 2xx)", "STATUSES"
     ),
     "duplicate_status": _option(
         int,
         "--duplicate-status",
-        _ANSWER,
+        _RESPONSE,
         "HTTP status with which the receiver reports a duplicate; counts as delivered",
         "STATUS",
     ),
     "duplicate_header": _one(
         "--duplicate-header",
-        _ANSWER,
+        _RESPONSE,
         "Response header that reports a duplicate when true (default: webhook-duplicate)",
         "NAME",
     ),
     "overrides": _many(
-        "--override", _ANSWER, "Outcome to assign to an HTTP status, such as 404=retryable", "STATUS=OUTCOME"
+        "--override", _RESPONSE, "Outcome to assign to an HTTP status, such as 404=retryable", "STATUS=OUTCOME"
     ),
     "certificate": _one(
         "--certificate",
-        _ANSWER,
+        _RESPONSE,
         "Outcome of a TLS certificate error: permanent or retryable (default: permanent)",
         "OUTCOME",
     ),
     "excerpt": _option(
         int,
         "--excerpt",
-        _ANSWER,
+        _RESPONSE,
         "Characters of an error response to store after redaction, up to 1000 (default: 0)",
         "N",
     ),
     "max_response_body": _option(
-        int, "--max-response-body", _ANSWER, "Maximum bytes of a response body to read (default: 65536)", "BYTES"
+        int, "--max-response-body", _RESPONSE, "Maximum bytes of a response body to read (default: 65536)", "BYTES"
     ),
 }
 ADD: Final = {name: option for name, option in OPTIONS.items() if name != "url"}

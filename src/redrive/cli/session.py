@@ -46,7 +46,7 @@ class Session:
         """Exit code to use if the reader closes the output pipe early."""
         self._settings: Settings | None = None
         self._app: Redrive | None = None
-        self._far: RemoteApp | None = None
+        self._remote: RemoteApp | None = None
         self._module: str | None = None
 
     @property
@@ -79,15 +79,15 @@ class Session:
         if settings.ledger.startswith(("http://", "https://")):
             from redrive.cli.remote import RemoteApp
 
-            self._far = RemoteApp(settings)
-            self._app = cast("Redrive", self._far)  # Using a missing attribute is reported as a configuration error.
+            self._remote = RemoteApp(settings)
+            self._app = cast("Redrive", self._remote)  # Using a missing attribute is reported as a configuration error.
             return self._app
         from redrive.app import Redrive
 
         needed = handlers or not all(map(settings.is_set, ("ledger", "environment", *_ADDRESSES)))
         if settings.app is not None and needed:
             app = self.load_app(settings.app)
-            settings = self._settings = _agreed(settings, app)
+            settings = self._settings = _reconcile(settings, app)
             app.worker_settings = settings.worker(app.worker_settings)
             app.address_policy = settings.addresses(app.address_policy)
             if settings.is_set("retention"):
@@ -132,7 +132,7 @@ class Session:
     def far(self) -> RemoteApp | None:
         """The remote application if the ledger URL points to an API server, otherwise None."""
         self.app()
-        return self._far
+        return self._remote
 
     @property
     def insight(self) -> Insight:
@@ -207,7 +207,7 @@ class Session:
         return found
 
 
-def _agreed(settings: Settings, app: Redrive) -> Settings:
+def _reconcile(settings: Settings, app: Redrive) -> Settings:
     """Fill in an unset ledger or environment from the application. Raise :class:`ConfigError` if they conflict."""
     from redrive.ledger import opening
 
@@ -217,10 +217,10 @@ def _agreed(settings: Settings, app: Redrive) -> Settings:
         ("ledger", app.url, opening.same, opening.where),
         ("environment", app.environment, str.__eq__, str),
     ):
-        said = getattr(settings, setting)
-        if settings.is_set(setting) and not same(said, own):
+        configured = getattr(settings, setting)
+        if settings.is_set(setting) and not same(configured, own):
             raise ConfigError(
-                f"{settings.origin(setting)} sets {setting} {shown(said)}, but {name} uses {shown(own)}",
+                f"{settings.origin(setting)} sets {setting} {shown(configured)}, but {name} uses {shown(own)}",
                 param=setting,
                 hint="remove one of the two, or have the application read the value from the environment variable",
             )

@@ -47,12 +47,12 @@ def main(fd: int) -> int:
 
 def _hello(fd: int) -> dict[str, Any] | None:
     """Read the parent's startup message, one line of JSON. Return None if the parent has exited."""
-    said = b""
-    while not said.endswith(b"\n"):
+    received = b""
+    while not received.endswith(b"\n"):
         if not (more := os.read(fd, 65536)):
             return None
-        said += more
-    hello: dict[str, Any] = json.loads(said)
+        received += more
+    hello: dict[str, Any] = json.loads(received)
     return hello
 
 

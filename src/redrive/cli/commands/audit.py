@@ -24,18 +24,20 @@ if TYPE_CHECKING:
 group = typer.Typer(help="List, export and verify the audit log.", no_args_is_help=True)
 
 
-def _which(annotation: Any, name: str, text: str, metavar: str = "TEXT") -> Any:
+def _filter_option(annotation: Any, name: str, text: str, metavar: str = "TEXT") -> Any:
     return Annotated[annotation, typer.Option(name, help=text, metavar=metavar, rich_help_panel="Filters")]
 
 
 FILTERS: Mapping[str, Any] = {
-    "actor": _which(str | None, "--actor", "Filter by the user who made the change", "NAME"),
-    "action": _which(
+    "actor": _filter_option(str | None, "--actor", "Filter by the user who made the change", "NAME"),
+    "action": _filter_option(
         str | None, "--action", "Filter by action, such as gate.paused, or by a prefix such as gate", "NAME"
     ),
-    "target": _which(str | None, "--target", "Filter by the affected destination, tenant, handler or delivery", "NAME"),
-    "text": _which(str | None, "--text", "Search the actor, target and reason for this text"),
-    "source": _which(str | None, "--source", "Filter by source: cli, api, console or library", "NAME"),
+    "target": _filter_option(
+        str | None, "--target", "Filter by the affected destination, tenant, handler or delivery", "NAME"
+    ),
+    "text": _filter_option(str | None, "--text", "Search the actor, target and reason for this text"),
+    "source": _filter_option(str | None, "--source", "Filter by source: cli, api, console or library", "NAME"),
     "since": COMMON_FILTERS["since"],
     "until": COMMON_FILTERS["until"],
 }

@@ -50,7 +50,7 @@ def list_(
     )
     if not session.out.is_table:
         following: dict[str, Any] = {"next": None}
-        session.out.records(_marked(shown(found, names, following), board), following)
+        session.out.records(_with_paused(shown(found, names, following), board), following)
         return 0
     print_pages(
         session,
@@ -61,7 +61,7 @@ def list_(
     return 0
 
 
-def _marked(items: Iterable[dict[str, Any]], board: Board) -> Iterator[dict[str, Any]]:
+def _with_paused(items: Iterable[dict[str, Any]], board: Board) -> Iterator[dict[str, Any]]:
     """Add ``paused`` to each delivery's JSON: true if it is waiting and a pause applies to it."""
     for item in items:
         over = board.over(item["handler"], item["destination"], item["tenant"])
@@ -73,7 +73,7 @@ def _table(session: Session, items: list[DeliveryView], names: Mapping[str, str]
     if out.out.is_terminal:
         rows = []
         for item in items:
-            word = _standing(item, paused=_paused(item, board))
+            word = _state_label(item, paused=_paused(item, board))
             state = out.mark(word).append(f"\n{safe(_last(item))}", style="dim")
             what = Text(item.id).append(f"\n{safe(_route(item, names))}", style="dim")
             moment = _moment(item)
@@ -88,7 +88,7 @@ def _table(session: Session, items: list[DeliveryView], names: Mapping[str, str]
         [
             (
                 item.id,
-                _standing(item, paused=_paused(item, board)),
+                _state_label(item, paused=_paused(item, board)),
                 f"{item.attempt}/{item.max_attempts}",
                 item.last_category or "-",
                 _what(item),
@@ -111,7 +111,7 @@ def _last(view: DeliveryView) -> str:
     return f"{last(view)}{doubt}" if view.last_category else ""
 
 
-def _standing(view: DeliveryView, *, paused: bool) -> str:
+def _state_label(view: DeliveryView, *, paused: bool) -> str:
     if view.disposition != "waiting":
         return view.disposition
     return "held" if view.hold else "paused" if paused else view.disposition
@@ -185,7 +185,7 @@ def show(
     session.out.line(explain(facts))
     pairs: list[tuple[str, Any]] = [
         ("delivery", view.id),
-        ("state", session.out.mark(_standing(view, paused=bool(facts.paused)))),
+        ("state", session.out.mark(_state_label(view, paused=bool(facts.paused)))),
         ("handler", view.handler),
         ("tenant", view.tenant + (f" / {view.scope}" if view.scope else "")),
         ("destination", facts.names.get(view.destination, view.destination) or "-"),

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from redrive.doctor.diagnosis import Diagnosis, Suspect
     from redrive.doctor.queues import Reader
 
-_TOLD: Final = 20
+_MAX_SHOWN: Final = 20
 """Maximum number of findings in text output. JSON output has all of them."""
 Log = Annotated[
     str | None,
@@ -74,7 +74,7 @@ def doctor(
         diagnosis = examine(reader.entries(_read(log)))
         diagnosis = replace(diagnosis, notes=(*reader.notes, *diagnosis.notes))
     if session.out.is_table:
-        _tell(session, diagnosis, own=log is None)
+        _print_diagnosis(session, diagnosis, own=log is None)
     else:
         session.out.document(diagnosis.as_dict())
     return 5 if diagnosis.suspects else 0
@@ -106,7 +106,7 @@ def _read(name: str) -> bytes:
     return data
 
 
-def _tell(session: Session, diagnosis: Diagnosis, *, own: bool) -> None:
+def _print_diagnosis(session: Session, diagnosis: Diagnosis, *, own: bool) -> None:
     from redrive.doctor.timeline import timeline
 
     out = session.out
@@ -114,7 +114,7 @@ def _tell(session: Session, diagnosis: Diagnosis, *, own: bool) -> None:
         f"{plural(diagnosis.entries, 'entry')} from {utc(diagnosis.first_at)} to {utc(diagnosis.last_at)}: "
         f"{plural(diagnosis.attempts, 'attempt')} for {plural(diagnosis.deliveries, 'delivery')}"
     )
-    for number, suspect in enumerate(diagnosis.suspects[:_TOLD], 1):
+    for number, suspect in enumerate(diagnosis.suspects[:_MAX_SHOWN], 1):
         out.line("")
         out.line(f"{number}. {_title(suspect)}", style="bold")
         for finding in suspect.findings:
@@ -126,8 +126,8 @@ def _tell(session: Session, diagnosis: Diagnosis, *, own: bool) -> None:
             out.line(f"   {utc(at) if at is not None else ' ' * 20}  {text}")
         if own and suspect.delivery.budgets:
             out.line(f"   redrive delivery timeline {suspect.delivery.budgets[-1].job}")
-    if len(diagnosis.suspects) > _TOLD:
-        out.note(f"and {len(diagnosis.suspects) - _TOLD:,} more with fewer attempts: -o json has them all")
+    if len(diagnosis.suspects) > _MAX_SHOWN:
+        out.note(f"and {len(diagnosis.suspects) - _MAX_SHOWN:,} more with fewer attempts: -o json has them all")
     if not diagnosis.suspects:
         out.line("nothing suspicious: no delivery had its retry budget reset", style="bold")
     for note in diagnosis.notes:

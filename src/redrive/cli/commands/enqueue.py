@@ -136,7 +136,7 @@ def enqueue(
         if exc.param == "policy" and policy is None:
             exc.hint = "pass retry options, such as --max-attempts 5 --unknown hold, or --default-policy"
         raise
-    over = _ceilings(session, [job.delivery_id]) if job.created else []
+    over = _exceeded_limits(session, [job.delivery_id]) if job.created else []
     if not session.out.is_table:
         session.out.document({"delivery": job.delivery_id, "created": job.created, "over_ceiling": over})
         return 0
@@ -148,7 +148,7 @@ def enqueue(
     return 0
 
 
-def _ceilings(session: Session, deliveries: Sequence[str]) -> list[str] | None:
+def _exceeded_limits(session: Session, deliveries: Sequence[str]) -> list[str] | None:
     """Return the scopes whose queue depth limit these accepted deliveries exceeded.
 
     Returns None if the lookup fails, for example with a producer-only role. The deliveries are still accepted.
@@ -178,8 +178,8 @@ def _key_of(text: str, param: str) -> Any:
     try:
         return read_key(parse_json_bytes(text.encode("utf-8", "surrogateescape")), param)
     except PayloadInvalid as exc:
-        said = exc.message.replace("the payload", f"--{param.replace('_', '-')}", 1)
-        raise InvalidInput(said, param=param) from None
+        message = exc.message.replace("the payload", f"--{param.replace('_', '-')}", 1)
+        raise InvalidInput(message, param=param) from None
 
 
 def _refuse_look_alike(session: Session, key: Any, param: str, identities: Callable[[Any], bytes]) -> None:
@@ -281,7 +281,7 @@ def publish(
         if exc.code == "payload_invalid" and exc.hint is None and plain:
             exc.hint = "if the payload is not JSON, pass its media type, such as --content-type text/plain"
         raise
-    over = _ceilings(session, done.deliveries) if done.created else []
+    over = _exceeded_limits(session, done.deliveries) if done.created else []
     if not session.out.is_table:
         shown = {"event": done.event_id, "created": done.created, "deliveries": list(done.deliveries)}
         session.out.document({**shown, "over_ceiling": over})

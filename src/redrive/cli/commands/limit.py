@@ -154,36 +154,36 @@ def _names(session: Session) -> dict[str, str]:
 
 
 def _limits(item: GateView) -> str:
-    said = []
+    parts = []
     if item.rate is not None:
-        said.append(f"{item.rate}, burst {item.burst}")
+        parts.append(f"{item.rate}, burst {item.burst}")
     if item.concurrency is not None:
-        said.append(f"{item.concurrency} at once")
+        parts.append(f"{item.concurrency} at once")
     if item.weight != 1:
-        said.append(f"weight {item.weight}")
+        parts.append(f"weight {item.weight}")
     if item.max_waiting is not None:
-        said.append(f"{item.max_waiting:,} waiting, then {item.when_full}")
-    return "; ".join(said) or "-"
+        parts.append(f"{item.max_waiting:,} waiting, then {item.when_full}")
+    return "; ".join(parts) or "-"
 
 
 def _use(item: GateView) -> str:
-    said = []
+    parts = []
     if item.burst is not None and item.tokens is not None:
-        said.append(f"{item.burst - item.tokens} of {item.burst} tokens")
+        parts.append(f"{item.burst - item.tokens} of {item.burst} tokens")
     if item.concurrency is not None:
-        said.append(f"{item.in_use} of {item.concurrency} running")
-    return ", ".join(said) or "-"
+        parts.append(f"{item.in_use} of {item.concurrency} running")
+    return ", ".join(parts) or "-"
 
 
 def _closed(item: GateView) -> str:
-    said = []
+    parts = []
     if item.paused:
-        said.append("paused" + (f" until {utc(item.paused_until_at)}" if item.paused_until_at is not None else ""))
+        parts.append("paused" + (f" until {utc(item.paused_until_at)}" if item.paused_until_at is not None else ""))
     if item.blocked_until_at is not None:
-        said.append(f"blocked until {utc(item.blocked_until_at)} ({item.blocked_why})")
+        parts.append(f"blocked until {utc(item.blocked_until_at)} ({item.blocked_why})")
     if item.breaker != "closed":
-        said.append(f"breaker {item.breaker}")
-    return ", ".join(said) or "-"
+        parts.append(f"breaker {item.breaker}")
+    return ", ".join(parts) or "-"
 
 
 command(group, "set", settings=("actor",), options=GATE)(set_)

@@ -98,24 +98,24 @@ def resume(
         return pausing.in_doubt(one, actor=session.actor, paused=True)
 
     if dry_run:
-        gate, doubted = at_gate(session, options, in_doubt)
-        _tell_doubts(session, gate, doubted, "will be retried when you resume")
+        gate, ambiguous = at_gate(session, options, in_doubt)
+        _report_ambiguous(session, gate, ambiguous, "will be retried when you resume")
         return 0
     check_reason(reason or "")
 
     def end(one: Gate) -> tuple[PauseView, Count | None]:
-        doubted = in_doubt(one)  # Count before workers can start them.
-        return pausing.resume(one, reason=reason or "", actor=session.actor, progress=progress), doubted
+        ambiguous = in_doubt(one)  # Count before workers can start them.
+        return pausing.resume(one, reason=reason or "", actor=session.actor, progress=progress), ambiguous
 
     with session.out.progress("extending deadlines") as progress:
-        gate, (ended, doubted) = at_gate(session, options, end)
+        gate, (ended, ambiguous) = at_gate(session, options, end)
     if not session.out.is_table:
-        session.out.document({**gate_json(session, ended), "in_doubt": _doubts_json(doubted)})
+        session.out.document({**gate_json(session, ended), "in_doubt": _count_json(ambiguous)})
         return 0
     names = session.operations.naming.labels()
     session.out.line(f"{gate_text(ended.kind, ended.name, names)} is not paused any more")
-    if doubted is None or doubted.count or doubted.more:
-        _tell_doubts(session, gate, doubted, "will now be retried")
+    if ambiguous is None or ambiguous.count or ambiguous.more:
+        _report_ambiguous(session, gate, ambiguous, "will now be retried")
     left = pausing.board().pauses
     if left and gate != Gate(GateKind.ALL) and any(one.kind == "all" for one in left):
         session.out.warn("everything is still paused: redrive resume --all --reason over")
@@ -124,25 +124,25 @@ def resume(
     return 0
 
 
-def _doubts_json(doubted: Count | None) -> dict[str, Any] | None:
-    return None if doubted is None else doubted.as_dict()
+def _count_json(ambiguous: Count | None) -> dict[str, Any] | None:
+    return None if ambiguous is None else ambiguous.as_dict()
 
 
-def _tell_doubts(session: Session, gate: Gate, doubted: Count | None, then: str) -> None:
+def _report_ambiguous(session: Session, gate: Gate, ambiguous: Count | None, then: str) -> None:
     """Report how many waiting deliveries in the scope could take effect twice."""
     if not session.out.is_table:
-        session.out.document({"in_doubt": _doubts_json(doubted)})
+        session.out.document({"in_doubt": _count_json(ambiguous)})
         return
-    if doubted is None:
+    if ambiguous is None:
         session.out.line("the number of waiting deliveries that may already have taken effect is not known")
         return
-    if not doubted.count and not doubted.more:
+    if not ambiguous.count and not ambiguous.more:
         session.out.line("no waiting delivery in this scope has an ambiguous outcome")
         return
     named = ""
     if gate.kind in (GateKind.DESTINATION, GateKind.TENANT, GateKind.HANDLER):
         named = " " + gate_options(gate.kind.label, gate.name, session.operations.destination_names())
     session.out.warn(
-        f"{doubted} of the waiting deliveries may already have taken effect and {then}; list them with: redrive "
+        f"{ambiguous} of the waiting deliveries may already have taken effect and {then}; list them with: redrive "
         f"delivery list --state waiting --ambiguous{named}"
     )

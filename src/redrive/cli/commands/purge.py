@@ -38,7 +38,7 @@ def purge(session: Session, dry_run: DryRun = False, limit: Limit = None, reason
     rules = session.app(handlers=not session.settings.is_set("retention")).retention
     if rules is None or rules.shortest is None:
         if dry_run:
-            _would_take_nothing(session)
+            _report_no_retention(session)
             return 0
         raise InvalidInput(
             "nothing to delete: retention is not set",
@@ -49,23 +49,23 @@ def purge(session: Session, dry_run: DryRun = False, limit: Limit = None, reason
     if not session.out.is_table:
         session.out.document({**done.as_dict(), "rules": rules.as_dict()})
         return 0
-    session.out.line(f"{'would delete' if dry_run else 'deleted'} {_told(done)}")
+    session.out.line(f"{'would delete' if dry_run else 'deleted'} {_summary(done)}")
     if done.more:
         session.out.note("stopped at the limit; more remain to be deleted")
     return 0
 
 
-def _would_take_nothing(session: Session) -> None:
+def _report_no_retention(session: Session) -> None:
     if session.out.is_table:
         session.out.line("nothing would be deleted: retention is not set")
     else:
         session.out.document({**Purged(dry_run=True).as_dict(), "rules": None})
 
 
-def _told(done: Purged) -> str:
+def _summary(done: Purged) -> str:
     each = [f"{getattr(done, end.label):,} {end.label}" for end in ENDED if getattr(done, end.label)]
-    told = plural(done.deliveries, "delivery") + (f" ({', '.join(each)})" if each else "")
+    text = plural(done.deliveries, "delivery") + (f" ({', '.join(each)})" if each else "")
     if done.events:
-        told += f", the payload of {plural(done.events, 'event')}"
+        text += f", the payload of {plural(done.events, 'event')}"
     forgotten = done.identities_forgotten + done.events_forgotten
-    return told + (f", and {plural(forgotten, 'tombstone')}" if forgotten else "")
+    return text + (f", and {plural(forgotten, 'tombstone')}" if forgotten else "")

@@ -57,32 +57,32 @@ SELECTION: Final[Mapping[str, Any]] = {name: option for name, option in FILTERS.
 _PANEL: Final = "Replay options"
 
 
-def _how(annotation: Any, flag: str, text: str, *aliases: str, panel: str = _PANEL, **more: Any) -> Any:
+def _replay_option(annotation: Any, flag: str, text: str, *aliases: str, panel: str = _PANEL, **more: Any) -> Any:
     return Annotated[annotation, typer.Option(flag, *aliases, help=text, rich_help_panel=panel, **more)]
 
 
 PACING: Final[Mapping[str, Any]] = {
-    "rate": _how(str | None, "--rate", "Maximum rate of replayed deliveries (default: 10/s)", metavar="RATE"),
-    "canary": _how(
+    "rate": _replay_option(str | None, "--rate", "Maximum rate of replayed deliveries (default: 10/s)", metavar="RATE"),
+    "canary": _replay_option(
         int | None, "--canary", f"Deliveries to send first as a trial, before the rest (default: {CANARY})", metavar="N"
     ),
-    "halt_percent": _how(
+    "halt_percent": _replay_option(
         int | None,
         "--halt-at",
         f"Halt when more than this percentage of deliveries fail again (default: {HALT_PERCENT})",
         metavar="PERCENT",
     ),
-    "attempts": _how(
+    "attempts": _replay_option(
         int | None, "--attempts", f"Maximum attempts per replayed delivery (default: {ATTEMPTS})", metavar="N"
     ),
-    "doubts_settled": _how(
+    "doubts_settled": _replay_option(
         bool,
         "--doubts-settled",
         "Include the deliveries left out because they may already have taken effect. Check with the receiver first",
         "--allow-in-doubt",
         panel="Duplicate risk",
     ),
-    "generations": _how(
+    "generations": _replay_option(
         int | None,
         "--generations",
         f"Maximum times that one delivery may be replayed (default: {MAX_GENERATIONS})",

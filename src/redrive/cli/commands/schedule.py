@@ -117,13 +117,13 @@ def backfill(
 def pause(session: Session, name: Name, reason: Reason) -> int | None:
     """Pause a schedule. A run in progress is allowed to finish."""
     check_reason(reason)
-    _told(session, _schedules(session).pause(name, reason=reason, actor=session.actor))
+    _print_state(session, _schedules(session).pause(name, reason=reason, actor=session.actor))
     return 0
 
 
 def resume(session: Session, name: Name, reason: WhyNot = None) -> int | None:
     """Resume a paused schedule. To run the times skipped during the pause, use schedule backfill."""
-    _told(session, _schedules(session).resume(name, reason=reason, actor=session.actor))
+    _print_state(session, _schedules(session).resume(name, reason=reason, actor=session.actor))
     return 0
 
 
@@ -155,21 +155,21 @@ def history(
         session.out.records(view.as_dict() for view in found)
         return 0
     rows: list[list[Cell]] = [
-        [utc(view.due_at), view.decision, _became(session, view), view.delivery or "-", view.actor or "-"]
+        [utc(view.due_at), view.decision, _outcome(session, view), view.delivery or "-", view.actor or "-"]
         for view in found
     ]
     session.out.table(["DUE", "DECISION", "OUTCOME", "DELIVERY", "ASKED FOR BY"], rows)
     return 0
 
 
-def _told(session: Session, view: ScheduleView) -> None:
+def _print_state(session: Session, view: ScheduleView) -> None:
     if session.out.is_table:
         session.out.line(f"{view.name}: {_state(view, session.now())}; next {utc(view.next_at)}")
     else:
         session.out.document(view.as_dict())
 
 
-def _became(session: Session, view: OccurrenceView) -> Cell:
+def _outcome(session: Session, view: OccurrenceView) -> Cell:
     return "-" if view.disposition is None else session.out.mark(view.disposition)
 
 

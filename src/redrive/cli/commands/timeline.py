@@ -12,7 +12,7 @@ from redrive.cli.commands.redrive_output import sentence
 from redrive.cli.explain import entry_line
 from redrive.cli.session import Session
 
-_TOLD: Final = 5
+_MAX_SHOWN: Final = 5
 """Maximum number of an event's deliveries whose current state is explained."""
 Subject = Annotated[
     str, typer.Argument(help="ID of a delivery, event, replay or destination, or a destination name", metavar="ID|NAME")
@@ -52,10 +52,10 @@ def timeline(session: Session, subject: Subject) -> int | None:
     elif subject.startswith("evt_"):
         to = {str(one.facts["delivery"]): str(one.facts["destination"]) for one in entries if "delivery" in one.facts}
         called = session.operations.destination_names()
-        for delivery_id, destination in list(to.items())[:_TOLD]:
+        for delivery_id, destination in list(to.items())[:_MAX_SHOWN]:
             session.out.note(f"{called.get(destination, destination)}: {session.insight.why(delivery_id).text}")
-        if len(to) > _TOLD:
-            session.out.note(f"and {len(to) - _TOLD:,} more; inspect each with: redrive why dlv_...")
+        if len(to) > _MAX_SHOWN:
+            session.out.note(f"and {len(to) - _MAX_SHOWN:,} more; inspect each with: redrive why dlv_...")
     else:
         session.out.note(f"to see whether its deliveries are blocked: redrive why {subject}")
     return 0

@@ -150,13 +150,13 @@ def _work(
             supervised=not announce,
         )
     if announce:
-        session.out.note(_ended(session, app, rest, until_idle))
+        session.out.note(_exit_reason(session, app, rest, until_idle))
         if linger_s is not None:
-            _tell(session, rest)
+            _print_burst_result(session, rest)
     return 0
 
 
-def _tell(session: Session, rest: Rest | None) -> None:
+def _print_burst_result(session: Session, rest: Rest | None) -> None:
     """Print the result of a burst run and the next due time. ``rest`` is None if the run was interrupted."""
     if not session.out.is_table:
         unknown = dict.fromkeys(("next_due_at", "next_due_us", "due_elsewhere", "kept_back"))
@@ -172,7 +172,7 @@ def _tell(session: Session, rest: Rest | None) -> None:
         session.out.line(kept + next_due(rest.next_due_at, rest.next_due_us, nothing))
 
 
-def _ended(session: Session, app: Redrive, rest: Rest | None, until_idle: bool) -> str:
+def _exit_reason(session: Session, app: Redrive, rest: Rest | None, until_idle: bool) -> str:
     """Describe why the worker exited, and any due deliveries that are blocked or need another worker."""
     from redrive.runtime.backlog import due_elsewhere, is_idle
 
@@ -235,7 +235,7 @@ def _supervise(session: Session, until_idle: bool, linger_s: float | None) -> in
     if linger_s is not None and status == 0:
         from redrive.runtime.backlog import next_due as ask
 
-        _tell(session, None if supervisor.was_stopped else ask(app))
+        _print_burst_result(session, None if supervisor.was_stopped else ask(app))
     return status
 
 
