@@ -69,7 +69,7 @@ def test_up_works_without_the_console_and_says_how_to_get_it(folder: Path) -> No
 
 @pytest.mark.promise("tokens")
 def test_tokens_are_made_listed_and_revoked() -> None:
-    assert "there is no token" in ok("token", "list").err
+    assert "redrive token create" in ok("token", "list").err
     made = ok(
         "token",
         "create",
@@ -90,7 +90,7 @@ def test_tokens_are_made_listed_and_revoked() -> None:
     assert (shown["actor"], shown["role"], shown["tenants"], shown["revoked_at"]) == ("ada", "operator", ["acme"], None)
     assert shown["event_types"] == ["order.**"]
     assert "order.**" in ok("token", "list").out
-    assert "opens nothing any more" in ok("token", "revoke", shown["id"], "--reason", "lost").out
+    assert f"revoked {shown['id']}" in ok("token", "revoke", shown["id"], "--reason", "lost").out
     assert "revoked" in ok("token", "list").out
     assert run("token", "create", "--role", "root").code == 2
     assert run("token", "revoke", "tok_x").code == 1

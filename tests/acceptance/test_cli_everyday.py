@@ -66,7 +66,7 @@ def test_files_saved_on_windows_are_read(folder: Path, encoding: str) -> None:
         (["schema", "set", "a", "-"], "the schema is not JSON: it is empty"),
         (["publish", "a", "@comma.json", "--unique"], "at line 3, column"),
         (["schema", "set", "a", "@comma.json"], "at line 3, column"),
-        (["schema", "set", "a", "@large.json"], "the schema is more than the limit of 262144 bytes"),
+        (["schema", "set", "a", "@large.json"], "schema exceeds the limit of 262144 bytes"),
     ],
 )
 def test_what_is_wrong_with_a_file_is_said_with_its_place(folder: Path, arguments: list[str], says: str) -> None:
@@ -214,7 +214,7 @@ def test_a_full_disk_and_a_closed_output_are_no_defect(folder: Path) -> None:
     with Path("/dev/full").open("w") as full:
         done = subprocess.run(command("status"), env=environment(), stdout=full, stderr=subprocess.PIPE, check=False)
     assert (done.returncode, b"No space left on device" in done.stderr) == (1, True)
-    assert b"defect" not in done.stderr
+    assert b"unexpected" not in done.stderr
     closed = subprocess.run(
         ["sh", "-c", '"$@" >&-', "sh", *command("status")], env=environment(), stderr=subprocess.PIPE, check=False
     )

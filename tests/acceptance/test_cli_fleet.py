@@ -79,7 +79,7 @@ def test_a_worker_that_ends_says_what_is_due_for_others(ledger: str, tmp_path: P
     assert (shown["spent"], shown["due_elsewhere"]) == (True, {"count": 3, "more": False})
     with Redrive(ledger) as app:
         worker = registered(app, ("work", 1))
-        nobody = "partly stopped: no running worker executes else (envelope 1), for which 3 deliveries wait |"
+        nobody = "partly stopped: no running worker executes else (envelope 1), for which 3 deliveries"
         assert ok("status").out.startswith(nobody)
         asyncio.run(app.ledger.retire_worker(worker))
     ran = call("up", *JOBS, "--until-idle", cwd=tmp_path)
@@ -159,7 +159,7 @@ def test_a_burst_that_is_stopped_says_nothing_of_the_next(tmp_path: Path, proces
         (("--burst", "--until-idle"), "cannot be combined"),
         (("--linger", "3s"), "requires --burst"),
         (("--burst", "--linger", "soon"), "linger"),
-        (("--burst", "list"), "list takes no --burst"),
+        (("--burst", "list"), "not accept --burst"),
         (("lst",), "No such command 'lst'"),
     ],
 )

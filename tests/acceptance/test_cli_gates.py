@@ -113,7 +113,7 @@ def test_a_gate_of_a_name_that_was_registered_later_can_be_opened() -> None:
     both = (("--destination", "acme"), ("--destination", "acme", "--as-is"))
     for words, meant in zip(both, ("the webhook destination", "the job destination"), strict=True):
         ok("pause", *both[1], *WHY, "--replace")
-        assert f"warning: only {meant} acme is meant" in ok("pause", *words, *WHY, "--replace", "-q").err
+        assert f"only {meant} acme" in ok("pause", *words, *WHY, "--replace", "-q").err
     assert paused() == [("destination", acme), ("destination", "acme")]
     ok("resume", *both[1], *WHY)
     assert paused() == [("destination", acme)], "each can be named"

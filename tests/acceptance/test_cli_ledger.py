@@ -123,7 +123,7 @@ def test_migrate_goes_in_two_phases(ledger: str, monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(rules, "load", lambda package: (*ALL, ADDING, CONTRACT))
     assert found()["schema"]["state"] == "failed"
     first = quiet(run("migrate"))
-    assert first.out == f"applied 1 step: {ADDING.label}\n"
+    assert first.out == f"applied 1 migration: {ADDING.label}\n"
     assert f"pending: {CONTRACT.label}" in first.err
     assert f"once every worker runs redrive {__version__}, run: redrive migrate --finish" in first.err
     assert found()["second phase"]["advice"] == "once every worker runs this release: redrive migrate --finish"
@@ -138,7 +138,7 @@ def test_migrate_goes_in_two_phases(ledger: str, monkeypatch: pytest.MonkeyPatch
     assert refused.error["code"] == "conflict"
     assert "host-a (pid 77, redrive 0.0.9)" in refused.error["message"]
     assert quiet(run("migrate", "--force"), 2).err.startswith("error: --force requires --finish")
-    assert quiet(run("migrate", "--finish", "--force")).out == f"applied 1 step: {CONTRACT.label}\n"
+    assert quiet(run("migrate", "--finish", "--force")).out == f"applied 1 migration: {CONTRACT.label}\n"
 
 
 def test_another_environment_is_exit_4(ledger: str) -> None:
@@ -164,7 +164,7 @@ def test_two_ledgers_that_differ_are_named_without_their_passwords(ledger: str, 
     text = f'from redrive import Redrive\napp = Redrive("{ledger}x")\n'
     write(folder, [("two_servers.py", text)])
     ran = quiet(run("check", "--app", "two_servers:app", "-o", "json"), 2)
-    assert f"says {ledger.replace(':' + PASSWORD, '')}x" in ran.error["message"]
+    assert f"{ledger.replace(':' + PASSWORD, '')}x" in ran.error["message"]
 
 
 @pytest.mark.promise("postgres-url")

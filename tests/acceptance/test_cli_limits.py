@@ -79,7 +79,7 @@ def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:
     assert table[0].split() == ["GATE", "LIMITS", "IN", "USE", "CLOSED", "SET", "BY"]
     assert [" ".join(row.split()) for row in table[1:4]] == [
         "everything 200/s, burst 20 0 of 20 tokens - ops@host",
-        "handler mail 5 at once 0 of 5 places - ada@host",
+        "handler mail 5 at once 0 of 5 running - ada@host",
         "tenant gold weight 3 - - ops@host",
     ]
     assert (

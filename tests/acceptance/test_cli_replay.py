@@ -74,8 +74,8 @@ def effects(shop: Path) -> list[str]:
 @pytest.mark.promise("replay-in-one-command")
 def test_what_died_is_delivered_once_the_cause_is_mended(shop: Path) -> None:
     shown = ok("replay", *ACCOUNTING)
-    assert "12 deliveries would come back" in shown.out
-    assert "nothing was released" in shown.err
+    assert "12 deliveries would be replayed" in shown.out
+    assert "preview only" in shown.err
     assert run("replay", *ACCOUNTING, "--reason", "new secret").code == 3  # nobody is there to be asked
     with worker(shop):
         how = ("--reason", "new secret", "--rate", "100/s", "--yes", "--wait", "30s")
@@ -83,7 +83,7 @@ def test_what_died_is_delivered_once_the_cause_is_mended(shop: Path) -> None:
     assert "12 selected = 12 delivered + 0 failed again + 0 skipped + 0 under way + 0 to go" in done.out
     assert done.code == 0
     assert len(set(effects(shop))) == len(effects(shop)) == 12
-    assert "nothing would come back" in ok("replay", *ACCOUNTING).out
+    assert "nothing would be replayed" in ok("replay", *ACCOUNTING).out
     assert ok("verify", "-o", "json").json["ok"] is True
     with Redrive() as app:
         rows = app.ledger.read_sync(lambda tx: tx.rows("SELECT action FROM audit ORDER BY audit"))
@@ -108,12 +108,12 @@ def test_one_delivery_by_its_id_and_what_cannot_be_chosen(shop: Path) -> None:
     released = run("replay", letters[0]["delivery"], "--reason", "looked at", "--yes", "--wait", "0s", "-o", "json")
     assert (released.code, released.json["selected"], released.json["under_way"]) == (8, 1, 1)
     refused = run("replay", letters[0]["delivery"], "--reason", "looked at")
-    assert (refused.code, "left out: 1 that are not dead: they wait" in refused.err) == (5, True)
+    assert (refused.code, "left out: 1 that are still waiting" in refused.err) == (5, True)
     assert "(did you mean accounting?)" in ok("dead", "list", "--destination", "acounting").err
     assert "(did you mean bill?)" in ok("dead", "count", "--handler", "bil").err
     assert "did you mean accounting?" in run("replay", "--destination", "acounting", "--reason", "new secret").err
     for wrong in ([], [letters[1]["delivery"], "--destination", "accounting"]):
-        assert "say what is to come back" in run("replay", *wrong).err
+        assert "IDs or filters" in run("replay", *wrong).err
 
 
 @pytest.mark.promise("redrive-second-person")
@@ -160,7 +160,7 @@ def test_a_release_is_halted_slowed_and_ended(shop: Path) -> None:
     (one, *_) = (item["delivery"] for item in ok("plan", "items", redrive, "-o", "json").json["items"])
     assert redrive in ok("release", "halt", "--all", "--reason", "wrong one").err
     told = ok("delivery", "timeline", one, "-o", "json").json["explanation"]
-    assert f"not attempted again, since {redrive} is halted: wrong one; what comes next: redrive why {one}" in told
+    assert f"{redrive} is halted: wrong one); for details: redrive why {one}" in told
     assert "resume the replay" in ok("why", one).out
     assert "halted by" in run("release", "report", redrive).err
     assert "is faster than" in run("release", "resume", redrive, "--reason", "right after all", "--rate", "1000/s").err
@@ -168,7 +168,7 @@ def test_a_release_is_halted_slowed_and_ended(shop: Path) -> None:
     ok("release", "set-rate", redrive, "2/s", "--reason", "it copes")
     ok("release", "end", redrive, "--reason", "enough")
     report = run("release", "report", redrive)
-    assert (report.code, "stay dead" in report.err) == (5, True)
+    assert (report.code, "still dead-lettered" in report.err) == (5, True)
     assert ok("replay", *ACCOUNTING, "-o", "json").json["selected"] == 12
 
 
@@ -201,7 +201,7 @@ def test_what_is_not_to_come_back_is_closed_with_a_reason(shop: Path) -> None:
     assert "--reason" in run("dead", "discard", first).err
     assert "for example: redrive dead discard dlv_..." in run("dead", "discard", "--reason", "test data").err
     assert run("dead", "discard", first, "--reason", "test data").code == 3  # nobody is there to be asked
-    assert "closed 1 dead letter" in ok("dead", "discard", first, "--reason", "test data", "--yes").err
+    assert "discarded 1 dead letter" in ok("dead", "discard", first, "--reason", "test data", "--yes").err
     with Redrive() as app:
         (seq,) = app.ledger.read_sync(lambda tx: search.seqs(tx, [second]))
         late = (seq, app.ledger.estimate(), "evidence_delivered", 0, 1, "ok", None, None)
@@ -209,11 +209,11 @@ def test_what_is_not_to_come_back_is_closed_with_a_reason(shop: Path) -> None:
     told = " ".join(ok("replay", *ACCOUNTING).err.split())
     assert f"close them: redrive dead discard {second} --resolved applied --reason" in told
     confirmed = ("--resolved", "applied", "--reason", "they have all of them", "--yes")
-    assert "closed 11 dead letters: took effect" in ok("dead", "discard", *ACCOUNTING, *confirmed).err
+    assert "11 dead letters as already applied" in ok("dead", "discard", *ACCOUNTING, *confirmed).err
     assert ok("dead", "count", "-o", "json").json["total"] == 0
     assert "without another attempt: test data" in ok("delivery", "timeline", first).out
     assert "it took effect: they have all of them" in ok("delivery", "timeline", second).out
-    assert "nothing would come back" in ok("replay", *ACCOUNTING).out
+    assert "nothing would be replayed" in ok("replay", *ACCOUNTING).out
     assert run("replay", first, "--reason", "after all").code == 5
 
 

@@ -58,8 +58,8 @@ def test_purge_counts_takes_and_says_what_is_in_force(ledger: str, tmp_path: Pat
     assert "would delete 3 deliveries (3 delivered)" in ok("purge", "--dry-run").out
     first = data("purge", "--limit", "2")
     assert (first["delivered"], first["more"], first["rules"]["delivered"]) == (2, True, 90 * DAY)
-    assert "took 1 delivery (1 delivered)" in ok("purge", "--actor", "ada").out
-    assert "took 0 deliveries" in ok("purge").out
+    assert "deleted 1 delivery (1 delivered)" in ok("purge", "--actor", "ada").out
+    assert "deleted 0 deliveries" in ok("purge").out
     runs = data("sweep", "list", "ledger")["items"]
     assert [run["deleted"] for run in runs] == [1, 2]
     assert "ENDED AS   STATE" in ok("sweep", "report", runs[0]["id"]).out

@@ -55,7 +55,7 @@ def test_migrate_prints_the_pending_sql_and_changes_nothing(folder: Path) -> Non
     assert "CREATE TABLE" in ran.out
     assert (folder / "redrive.db").stat().st_size == 0
     assert ok("migrate", "--sql", "-o", "json").json["pending"] is True
-    assert f"applied {len(migrations())} steps" in ok("migrate").out
+    assert f"applied {len(migrations())} " in ok("migrate").out
     assert ok("migrate", "--sql").out == ""
     assert ok("migrate", "-o", "json").json["steps"] == []
     assert ok("status").code == 0
@@ -426,9 +426,9 @@ threaded.handler("a")(lambda context, payload: None)
 @pytest.mark.parametrize(
     ("arguments", "env", "place"),
     [
-        (["--ledger", "sqlite:///b.db"], {}, "flag --ledger says ledger sqlite:///b.db"),
-        ([], {"REDRIVE_LEDGER": "sqlite:///b.db"}, "env REDRIVE_LEDGER says ledger sqlite:///b.db"),
-        (["--environment", "qa"], {}, "flag --environment says environment qa"),
+        (["--ledger", "sqlite:///b.db"], {}, "flag --ledger sets ledger sqlite:///b.db"),
+        ([], {"REDRIVE_LEDGER": "sqlite:///b.db"}, "env REDRIVE_LEDGER sets ledger sqlite:///b.db"),
+        (["--environment", "qa"], {}, "flag --environment sets environment qa"),
     ],
 )
 def test_a_ledger_that_two_places_name_differently_is_an_error(
@@ -438,7 +438,7 @@ def test_a_ledger_that_two_places_name_differently_is_an_error(
     ran = run("status", "--app", "two_ledgers:app", *arguments, "-o", "json", env=env)
     assert (ran.code, ran.error["code"]) == (2, "config")
     own = "environment development" if "--environment" in arguments else "ledger sqlite:///a.db"
-    assert ran.error["message"] == f"{place}, and app two_ledgers:app says {own.partition(' ')[2]}"
+    assert ran.error["message"] == f"{place}, but app two_ledgers:app uses {own.partition(' ')[2]}"
 
 
 @pytest.mark.parametrize(

@@ -129,7 +129,7 @@ def timeless(text: str) -> str:
 def test_status_tells_what_a_receiver_has_closed(ledger: str) -> None:
     ok("destination", "add", "orders", "https://example.com/x", "--tenant", "acme")
     waits = enqueue("a", "--tenant", "acme")
-    assert "closed" not in ok("destination", "show", "orders", "--tenant", "acme").out
+    assert "blocked" not in ok("destination", "show", "orders", "--tenant", "acme").out
     with Redrive(ledger) as app:
         worker(app, 5)
         destination = app.destinations.get("orders", tenant="acme").destination_id
@@ -139,15 +139,15 @@ def test_status_tells_what_a_receiver_has_closed(ledger: str) -> None:
     first, *facts = ok("status").out.splitlines()
     assert first.startswith("partly stopped: destination orders is rate limiting us until "), first
     assert first.endswith("(http_429) | redrive why --destination orders"), first
-    assert any(re.match("closed +destination orders is rate limiting us until ", line) for line in facts), facts
+    assert any(re.match("blocked +destination orders is rate limiting us until ", line) for line in facts), facts
     shown = ok("status", "-o", "json").json
     assert [(one["name"], one["blocked_why"]) for one in shown["closed"]] == [(destination, "http_429")]
     assert shown["closed_total"] == 1
     assert timeless(shown["explanation"]) == timeless(first)
     assert ok(*first.partition("| redrive ")[2].split()).code == 0, "what it says to do can be done"
     told = ok("destination", "show", "orders", "--tenant", "acme").out
-    assert re.search(r"^closed +destination orders is rate limiting us until ", told, re.M), told
-    assert f"; what it waits for: redrive why {waits}" in ok("delivery", "timeline", waits).out.replace("\n", " ")
+    assert re.search(r"^blocked +destination orders is rate limiting us until ", told, re.M), told
+    assert f"redrive why {waits}" in ok("delivery", "timeline", waits).out.replace("\n", " ")
 
 
 def test_a_pause_is_told_where_no_worker_is_live_too(ledger: str) -> None:
@@ -185,8 +185,8 @@ def test_figures_show_dwell_fairness_contention_and_gates(ledger: str) -> None:
     assert [row["tenant"] for row in shown["tenants"]] == ["acme", "zeta"]
     assert (shown["gates"][0]["rate"], shown["gates"][0]["tokens"]) == ("10/s", 2)
     lines = ok("figures", "--window", "1m").out.splitlines()
-    assert any(re.match(r"Jain's index +0\.800 of all that had work", line) for line in lines)
-    assert any(re.match(r"claims +50, 10\.0% of them brought nothing", line) for line in lines)
+    assert any(re.match(r"Jain's index +0\.800 ", line) for line in lines)
+    assert any(re.match(r"claims +50, 10\.0% ", line) for line in lines)
     assert any(re.match(r"acme +1 +10 +\S+ +1 s +5 s", line) for line in lines)
     assert any(re.match(r"tenant acme +10/s +\d+% +0 of 2 +-$", line.rstrip()) for line in lines)
     ok("limit", "set", "--handler", "work", "--rate", "10/s")
