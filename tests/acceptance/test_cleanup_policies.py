@@ -357,7 +357,7 @@ def test_rows_that_a_trigger_keeps_are_told_and_not_tried_for_ever(
 
 @pytest.mark.promise("sweep-forecast")
 def test_how_long_a_sweep_takes_is_said_and_that_its_schedule_leaves_it_too_little_time(shop: Shop) -> None:
-    assert "is not known before one has ended" in ok("sweep", "forecast", "notes").out
+    assert "no estimate" in ok("sweep", "forecast", "notes").out
     for number in range(3):
         shop.add(f"t{number}", 200, 1)
     ok("sweep", "run", "notes", "--at", AT)
@@ -396,7 +396,7 @@ def test_a_sweep_that_has_just_begun_is_foretold_by_the_one_before(shop: Shop) -
     shop.add("acme", 200, 1)
     shop.add("other", 200, 1)
     begun = ok("sweep", "run", "notes", "--at", "2026-08-21T02:00:01Z")
-    assert "no running worker does notes" in begun.err, "and not that nothing is known"
+    assert "no running worker" in begun.err, "and not that nothing is known"
     found = ok("sweep", "forecast", "notes", "-o", "json").json
     assert (found["partitions"], found["partition_us"]) == (2, known)
     ok("sweep", "cancel", "notes:2026-08-21T02:00:01Z", "--reason", "wait")

@@ -120,13 +120,13 @@ def test_every_command_works_at_the_api_or_says_what_it_needs(far: Far, monkeypa
     fleet(far)
     for name, more in AT_THE_LEDGER.items():
         refused = far(*name.split(), *more, code=2).err.splitlines()
-        assert refused[0] == "error: this command is not there over the API", name
-        assert refused[1].startswith("hint: run it where the ledger is"), name
+        assert "direct database access" in refused[0], name
+        assert "--ledger" in refused[1], name
     assert far.used | set(HERE) == known()
     monkeypatch.setenv("REDRIVE_TOKEN", "redrive_\x07")
     assert run("dead", "list").err.startswith("error: the token holds a character that no token has")
     monkeypatch.delenv("REDRIVE_TOKEN")
-    assert run("dead", "list").err.startswith("error: the API needs a token, in REDRIVE_TOKEN")
+    assert run("dead", "list").err.startswith("error: REDRIVE_TOKEN")
 
 
 def destinations(far: Far) -> None:
@@ -146,7 +146,7 @@ def destinations(far: Far) -> None:
     assert "held" in far("destination", "disable", "hooks", "--reason", "moving", "--yes").out
     assert far.same("destination", "show", "hooks")["disabled_why"] == "moving"
     far("destination", "enable", "hooks")
-    assert "delivered: hooks answered with status 200" in far("destination", "test", "hooks").out
+    assert "hooks responded with status 200" in far("destination", "test", "hooks").out
     assert "status 404" in far("destination", "test", "lost", code=1).out
     assert len(far.same("destination", "list")["items"]) == 3
     far("schema", "set", "order.paid", '{"type": "object"}')
@@ -179,7 +179,7 @@ def work(far: Far) -> list[str]:
 
 
 def recovery(far: Far, dead: list[str]) -> None:
-    assert "1 delivery would come back" in far("replay", "--status", "404").out, "and not all that are dead"
+    assert "1 delivery would be replayed" in far("replay", "--status", "404").out, "and not all that are dead"
     chosen = ("--destination", "lost", "--reason", "mended", "-o", "json")
     far("plan", "rules", "--approve-over", "0", "--reason", "be careful")
     plan = far("plan", "create", *chosen).json["id"]

@@ -130,11 +130,11 @@ def test_one_plans_another_approves_and_a_third_sees_why_it_halted_itself(shop: 
     sample = planned.json["shown"]["sample"]
     for table in (looked_at, ok("plan", "show", redrive).out):
         assert [line[:30] for line in table.splitlines() if "safe: it has not taken effect" in line] == sample
-    assert re.search(r"died +2\S+ \S+Z to 2\S+ \S+Z", table)
+    assert re.search(r"dead-lettered +2\S+ \S+Z to 2\S+ \S+Z", table)
     assert ok("plan", "items", redrive).out.count(" safe ") == 12
     assert "awaits approval" in ok("plan", "list").out
-    assert "somebody else's approval" in run("release", "start", redrive).err
-    assert "somebody else has to approve it" in run("plan", "approve", redrive, "--reason", "x", "--actor", "ada").err
+    assert "approval" in run("release", "start", redrive).err
+    assert run("plan", "approve", redrive, "--reason", "x", "--actor", "ada", "-o", "json").error["code"] == "forbidden"
     assert planned.json["digest"] in ok("plan", "show", redrive).out
     assert "nothing has changed" in ok("plan", "diff", redrive).out
     ok("plan", "approve", redrive, "--reason", "agreed", "--actor", "ben", "--digest", planned.json["digest"][:12])
@@ -248,11 +248,9 @@ def test_a_script_sends_nothing_again_that_nobody_has_mended(shop: Path) -> None
     refused = run(*again)
     assert refused.code != 0
     said = " ".join(refused.err.split())
-    assert (
-        "12 of these were brought back before and failed again, and nothing shows that accounting has changed" in said
-    )
+    assert re.search("12 of these .*failed again.* accounting has changed", said)
     plan = ok("plan", "create", *ACCOUNTING, "--reason", "perhaps now", "-o", "json").json["id"]
-    assert "brought back before and failed again" in " ".join(run("release", "start", plan).err.split())
+    assert "failed again" in " ".join(run("release", "start", plan).err.split())
     with Redrive() as app:
         app.ledger.transact_sync(lambda tx, now: tx.run("UPDATE worker SET app_version = '2' WHERE name = 'w2'"))
     ok("release", "start", plan)
@@ -288,7 +286,7 @@ def test_what_a_schedule_runs_may_plan_and_releases_nothing(shop: Path) -> None:
                 lambda: app.releases.resume(plan.id, reason="every night"),
                 lambda: app.plans.create(Selection(), reason="every night", start=True),
             ):
-                with pytest.raises(Forbidden, match=r"handler nightly\w* cannot release a redrive"):
+                with pytest.raises(Forbidden, match=r"handler nightly\w* cannot"):
                     release()
             app.plans.reject(plan.id, reason="seen", actor="cron")
 

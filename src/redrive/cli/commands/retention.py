@@ -11,7 +11,7 @@ from redrive.cli.commands.sweep_output import print_impact
 from redrive.cli.output import plural
 from redrive.cli.session import Session
 
-group = typer.Typer(help="Retention policies of your own tables.", no_args_is_help=True)
+group = typer.Typer(help="Draft, check and install cleanup policies for your tables.", no_args_is_help=True)
 IN_THE_WAY = 5
 NO_POLICY = "there is no policy yet: draft one with redrive retention suggest TABLE"
 
@@ -37,7 +37,9 @@ def suggest(
 
 def check(
     session: Session,
-    policy: Annotated[str | None, typer.Argument(help="Only this policy", metavar="POLICY")] = None,
+    policy: Annotated[
+        str | None, typer.Argument(help="Cleanup policy to check (default: all)", metavar="POLICY")
+    ] = None,
     no_counts: Annotated[
         bool, typer.Option("--no-counts", help="Skip the row counts, which read whole tables")
     ] = False,

@@ -16,7 +16,7 @@ from redrive.scheduling.schedules import OccurrenceView, Schedules, ScheduleView
 group = typer.Typer(help="Inspect, trigger or pause scheduled jobs.", no_args_is_help=True)
 Name = Annotated[str, typer.Argument(help="Schedule name", metavar="NAME")]
 Fail = Annotated[
-    bool, typer.Option("--fail", help="Exit with 5 if a schedule is late or its last run was dead-lettered")
+    bool, typer.Option("--fail", help="Exit with 5 if a schedule is late, failed, or has an incomplete sweep")
 ]
 Limit = Annotated[int, typer.Option("--limit", "-n", help="Maximum number of results", min=1, max=1000, metavar="N")]
 

@@ -23,10 +23,12 @@ if TYPE_CHECKING:
     from redrive.cleanup.report import SweepView
     from redrive.cleanup.sweeps import Due, Sweeps
 
-group = typer.Typer(help="Sweeps: old rows of your tables, deleted by retention policies.", no_args_is_help=True)
-Policy = Annotated[str, typer.Argument(help="The retention policy", metavar="POLICY")]
-Sweep = Annotated[str, typer.Argument(help="The sweep, as in notes:2026-08-21T02:00Z", metavar="SWEEP")]
-At = Annotated[str | None, typer.Option("--at", help="The time that ages are counted from (now)", metavar="TIME")]
+group = typer.Typer(help="Delete expired rows from your tables, and review the results.", no_args_is_help=True)
+Policy = Annotated[str, typer.Argument(help="Name of the cleanup policy", metavar="POLICY")]
+Sweep = Annotated[str, typer.Argument(help="Sweep ID, such as notes:2026-08-21T02:00Z", metavar="SWEEP")]
+At = Annotated[
+    str | None, typer.Option("--at", help="Timestamp at which row ages are measured (default: now)", metavar="TIME")
+]
 NoCounts = Annotated[bool, typer.Option("--no-counts", help="Skip the printed row counts; max_share still applies")]
 SHOWN = 20
 """The number of tenants in a plan's table. JSON output includes all of them."""
@@ -43,7 +45,9 @@ def plan(
     session: Session,
     policy: Policy,
     at: At = None,
-    explain: Annotated[bool, typer.Option("--explain", help="Show how the database finds the rows instead")] = False,
+    explain: Annotated[
+        bool, typer.Option("--explain", help="Show the database's query plan instead of row counts")
+    ] = False,
 ) -> int | None:
     """Show the cutoff, the open holds, and the rows to delete per table and tenant. Deletes nothing."""
     moment = None if at is None else read_instant(at, "at")
@@ -79,6 +83,8 @@ def run(session: Session, policy: Policy, at: At = None, no_counts: NoCounts = F
     """Start a sweep, in which workers delete the expired rows. Idempotent for the same --at.
 
     Exits with 5 if the sweep exceeds max_share and waits for confirmation.
+
+    Example: redrive sweep run notes
     """
     sweeps, moment = _sweeps(session), None if at is None else read_instant(at, "at")
     if session.out.is_table and not no_counts and not any(one.stops for one in sweeps.check(policy)):
@@ -88,7 +94,7 @@ def run(session: Session, policy: Policy, at: At = None, no_counts: NoCounts = F
     if made.awaits_confirmation:
         return UNCONFIRMED
     if session.out.is_table and made.open:
-        session.out.note(_words(sweeps.forecast(policy)))
+        session.out.note(_forecast_text(sweeps.forecast(policy)))
     return 0
 
 
@@ -103,7 +109,7 @@ def forecast(session: Session, policy: Policy) -> int | None:
     """Estimate the duration of a policy's next sweep, and whether it fits the schedule."""
     found = _sweeps(session).forecast(policy)
     if session.out.is_table:
-        session.out.line(_words(found))
+        session.out.line(_forecast_text(found))
     else:
         session.out.document({**found.as_dict(), "too_long": found.too_long})
     return 0
@@ -111,8 +117,10 @@ def forecast(session: Session, policy: Policy) -> int | None:
 
 def list_(
     session: Session,
-    policy: Annotated[str | None, typer.Argument(help="Only this policy's", metavar="POLICY")] = None,
-    limit: Annotated[int, typer.Option("--limit", "-n", help="How many", min=1, max=1000, metavar="N")] = 20,
+    policy: Annotated[str | None, typer.Argument(help="Filter by cleanup policy", metavar="POLICY")] = None,
+    limit: Annotated[
+        int, typer.Option("--limit", "-n", help="Maximum number of results", min=1, max=1000, metavar="N")
+    ] = 20,
 ) -> int | None:
     """List sweeps, the latest first."""
     found = _sweeps(session).latest(policy, limit)
@@ -140,9 +148,9 @@ def show(session: Session, sweep: Sweep) -> int | None:
     if not session.out.is_table:
         session.out.document(view.as_dict())
         return 0
-    left = f"{view.held:,} held, {view.narrowed:,} kept for longer by now"
+    left = f"{view.held:,} held, {view.narrowed:,} kept because retention was extended"
     if not view.is_whole:
-        left = f"the others are counted by: redrive sweep report {view.id}"
+        left = f"for the other counts, run: redrive sweep report {view.id}"
     facts: list[tuple[str, Cell]] = [
         ("sweep", view.id),
         ("state", _state(view)),
@@ -160,7 +168,9 @@ def show(session: Session, sweep: Sweep) -> int | None:
 def report(
     session: Session,
     sweep: Sweep,
-    html: Annotated[Path | None, typer.Option("--html", help="Write it as a page", metavar="FILE")] = None,
+    html: Annotated[
+        Path | None, typer.Option("--html", help="Write the report to this HTML file", metavar="FILE")
+    ] = None,
 ) -> int | None:
     """Show a sweep's results for each tenant."""
     sweeps = _sweeps(session)
@@ -178,7 +188,7 @@ def report(
         session.out.note(f"wrote {html}")
         return 0
     found = list(tenants)
-    # A sweep counts what is held once a partition is done, and its tenants' rows are counted now.
+    # The stored totals cover only finished partitions, so use the current per-tenant counts.
     view = replace(view, held=sum(one.held for one in found), deleted=sum(one.deleted for one in found))
     if not session.out.is_table:
         session.out.document({**view.as_dict(), "tenants": [one.as_dict() for one in found]})
@@ -212,8 +222,8 @@ def verify(session: Session, sweep: Sweep) -> int | None:
     else:
         for problem in proof.problems:
             session.out.line(problem)
-        whole = "whole" if not proof.problems else f"not whole: {plural(len(proof.problems), 'problem')}"
-        session.out.line(f"{plural(proof.receipts, 'receipt')} for {plural(proof.deleted, 'row')}: {whole}")
+        result = "intact" if not proof.problems else f"verification failed: {plural(len(proof.problems), 'problem')}"
+        session.out.line(f"{plural(proof.receipts, 'receipt')} for {plural(proof.deleted, 'row')}: {result}")
         session.out.line(f"digest {proof.digest}")
     return 1 if proof.problems else 0
 
@@ -265,12 +275,12 @@ def _state(view: SweepView) -> str:
     return f"ended, switched off for {plural(view.disabled, 'partition')}" if view.disabled else "done"
 
 
-def _words(found: Forecast) -> str:
+def _forecast_text(found: Forecast) -> str:
     """Describe a forecast in one line."""
     if found.per_second is None or found.partitions is None:
-        return f"how long a sweep of {found.policy} takes is not known before one has ended"
+        return f"no estimate for {found.policy} until its first sweep has finished"
     if found.takes_us is None:
-        return f"no running worker does {found.policy}: start one with redrive worker"
+        return f"no running worker has policy {found.policy}: start one with redrive worker"
     each = "" if found.partition_us is None else f", {span(found.partition_us)} each"
     bound = found.rate if found.bound == "rate" else f"{found.slots} slots{each}"
     words = f"{plural(found.partitions, 'partition')} take about {span(found.takes_us)} ({bound})"
