@@ -189,6 +189,7 @@ def _become(program: dict[str, Any], ends: list[int]) -> None:
     sys.path[:0] = [one for one in os.environ.get("PYTHONPATH", "").split(os.pathsep) if one and one not in sys.path]
     _forget_other_release()
     with suppress(ImportError):
+        sys.modules.pop("sitecustomize", None)  # Debian's Python has already imported its own.
         importlib.import_module("sitecustomize")
     what, *arguments = program["words"]
     sys.argv = [program["kind"], *arguments]
