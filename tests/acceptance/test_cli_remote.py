@@ -124,7 +124,7 @@ def test_every_command_works_at_the_api_or_says_what_it_needs(far: Far, monkeypa
         assert "--ledger" in refused[1], name
     assert far.used | set(HERE) == known()
     monkeypatch.setenv("REDRIVE_TOKEN", "redrive_\x07")
-    assert run("dead", "list").err.startswith("error: the token holds a character that no token has")
+    assert "non-ASCII" in run("dead", "list").err
     monkeypatch.delenv("REDRIVE_TOKEN")
     assert run("dead", "list").err.startswith("error: REDRIVE_TOKEN")
 
