@@ -183,8 +183,8 @@ def test_one_timeline_for_an_event_a_destination_and_a_redrive(there: Receiver) 
     event = ok(*PAYMENT).json["event"]
     ok("up", "--until-idle")
     comes_next = " ".join(ok("timeline", event).err.split())
-    assert re.search(r"accounting: dead since .* nothing sends it again", comes_next)
-    assert re.search(r"other: delivered .* nothing is left to do", comes_next)
+    assert re.search(r"accounting: dead since .* no replay", comes_next)
+    assert re.search(r"other: delivered .* no action", comes_next)
     there.answers["/hooks"] = 200
     ok("pause", "--destination", "accounting", "--reason", "they deploy")
     ok("resume", "--destination", "accounting", "--reason", "they are done")
