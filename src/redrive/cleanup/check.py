@@ -91,7 +91,12 @@ def missing_indexes(catalog: Catalog, graph: Graph) -> Iterator[tuple[str, tuple
     for table, columns, count in graph.indexes():
         needed = columns[:count]
         # A composite reference can be looked up by any of its columns.
-        choices = [needed] if table == graph.root.table else [(name,) for name in columns]
+        choices: list[tuple[str, ...]] = [needed] if table == graph.root.table else [(name,) for name in columns]
+        # Rails and Django index a polymorphic reference by its type first, which the child's condition supplies.
+        conditions = [node.path[-1].where or "" for node in graph.nodes[1:] if node.table == table]
+        kind = catalog.type_column(table, columns[0])
+        if kind and conditions and all(kind in where for where in conditions):
+            choices.append((kind, columns[0]))
         if not any(catalog.has_index(table, one) for one in choices):
             yield table, columns, needed
 
