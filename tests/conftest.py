@@ -82,3 +82,34 @@ def own_postgres() -> Iterator[PostgresServer]:
 
     with PostgresServer.start(shared_buffers="64MB") as server:
         yield server
+
+
+@pytest.fixture(scope="session")
+def redis_url() -> Iterator[str]:
+    """The URL of a private Redis. Tests share it, so use unique key names."""
+    from tests.services.brokers import RedisServer
+
+    with RedisServer() as server:
+        yield server.url
+
+
+@pytest.fixture(scope="session")
+def rabbitmq_url() -> Iterator[str]:
+    """The URL of a private RabbitMQ. Tests share it, so use unique queue names."""
+    from tests.services.brokers import RabbitServer
+
+    with RabbitServer() as server:
+        yield server.url
+
+
+@pytest.fixture(scope="session")
+def sqs_url() -> Iterator[str]:
+    """The endpoint of a private SQS emulator. Replaces the AWS variables with this endpoint and dummy keys."""
+    from tests.services.brokers import AWS_ENVIRONMENT, MotoServer
+
+    with MotoServer() as server, pytest.MonkeyPatch.context() as patch:
+        for name in [name for name in os.environ if name.startswith("AWS_")]:
+            patch.delenv(name)
+        for name, value in {**AWS_ENVIRONMENT, "AWS_ENDPOINT_URL": server.url}.items():
+            patch.setenv(name, value)
+        yield server.url

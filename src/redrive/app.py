@@ -20,6 +20,7 @@ from redrive.worker.settings import WorkerSettings
 
 if TYPE_CHECKING:
     from redrive.auth.tokens import Tokens
+    from redrive.bridge.settings import QueueSettings
     from redrive.cleanup.policy import RetentionPolicy
     from redrive.cleanup.sweeps import Sweeps
     from redrive.domain.gates import Gate, Limit
@@ -44,8 +45,8 @@ __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
 class Redrive(HandlerRegistry):
     """An application that registers handlers, enqueues jobs, publishes webhooks and runs workers.
 
-    The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery`` and ``cleanup``
-    take the same structure as their tables in ``redrive.toml``.
+    The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery``, ``cleanup`` and
+    ``queues`` take the same structure as their tables in ``redrive.toml``.
 
     Args:
         ledger: URL of the SQLite or PostgreSQL database.
@@ -61,6 +62,7 @@ class Redrive(HandlerRegistry):
             schedule of the same name.
         recovery: Replay limits and approval rules, such as ``{"approve_over": 500}``.
         cleanup: Cleanup policies that delete old rows from your own tables.
+        queues: Queues on message brokers, such as ``{"orders": {"kind": "rabbitmq", "url": "env:ORDERS_URL"}}``.
         producer: Caller name recorded with each enqueue. Defaults to ``host:pid``.
         path: Interface name recorded with each enqueue. Enqueues in your own transaction record ``connection``.
         clock: Returns Unix time in microseconds. For tests.
@@ -85,6 +87,7 @@ class Redrive(HandlerRegistry):
         schedules: Mapping[str, Schedule] | Mapping[str, Any] | None = None,
         recovery: RecoveryRules | Mapping[str, Any] | None = None,
         cleanup: Mapping[str, RetentionPolicy] | Mapping[str, Any] | None = None,
+        queues: Mapping[str, QueueSettings] | Mapping[str, Any] | None = None,
         producer: str | None = None,
         path: str = "library",
         clock: Callable[[], int] | None = None,
@@ -111,6 +114,15 @@ class Redrive(HandlerRegistry):
         self._cleaning: Cleaning | None = None
         if cleanup:
             self.cleaning.add(cleanup)
+        self.queues: dict[str, QueueSettings] = {}
+        if queues:
+            self.add_queues(queues)
+
+    def add_queues(self, queues: Mapping[str, Any]) -> None:
+        """Configure queues, replacing any with the same name. Running workers are not affected."""
+        from redrive.bridge.settings import parse_queues
+
+        self.queues.update(parse_queues(queues))
 
     def _begin_anew(self) -> None:
         super()._begin_anew()

@@ -1,4 +1,4 @@
-"""What the tests and benchmarks need from the machine: PostgreSQL, pgbouncer, Node.js, promtool, Chromium.
+"""What the tests and benchmarks need from the machine: PostgreSQL, pgbouncer, brokers, Node.js, promtool, Chromium.
 
 Standard library only and by itself, since `tools/setup --services` runs it as a script: without argument it
 says what is missing, with ``--install`` it installs that where it can. Root on a machine with apt-get can;
@@ -79,6 +79,11 @@ def chromium_program() -> Path | None:
     return _program("chromium") or _program("chromium-browser") or _program("google-chrome")
 
 
+def rabbitmq_program() -> Path | None:
+    """RabbitMQ's start script. Avoids Debian's wrapper on PATH, which only runs the system's instance."""
+    return _program("/usr/lib/rabbitmq/bin/rabbitmq-server") or _program("rabbitmq-server")
+
+
 NEEDS = [
     Need("PostgreSQL", postgres_bin, ("postgresql",), f"PostgreSQL {OLDEST_POSTGRES} or later with initdb on PATH"),
     Need("pgbouncer", pgbouncer_program, ("pgbouncer",), "pgbouncer on PATH"),
@@ -87,6 +92,8 @@ NEEDS = [
     Need("Chromium", chromium_program, ("chromium",), "Chromium on PATH"),
     Need("npm", lambda: _program("npm"), ("npm",), "npm"),
     Need("promtool", lambda: _program("promtool"), ("prometheus",), "promtool of Prometheus 2.40 or later"),
+    Need("Redis", lambda: _program("redis-server"), ("redis-server",), "redis-server 7 or later on PATH"),
+    Need("RabbitMQ", rabbitmq_program, ("rabbitmq-server",), "rabbitmq-server 3.10 or later and epmd on PATH"),
 ]
 
 
@@ -160,7 +167,9 @@ def install(absent: list[Need]) -> None:
             # The lists are absent on a fresh machine, or too old to name what the mirror has.
             apt_get("update")
             apt_get(*command)
-    services = [name for name in ("pgbouncer", "prometheus") if name in packages]
+    services = [name for name in ("pgbouncer", "prometheus", "redis-server", "rabbitmq-server") if name in packages]
+    if "rabbitmq-server" in services:
+        services += ["epmd.socket", "epmd.service"]
     if services and (systemctl := shutil.which("systemctl")):
         # Their packages ask for a start at the next boot.
         subprocess.run([systemctl, "--quiet", "disable", *services], capture_output=True, check=False)

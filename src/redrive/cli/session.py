@@ -98,6 +98,8 @@ class Session:
                 app.configured_schedules = settings.schedules or {}
             if settings.cleanup:
                 app.cleaning.add(settings.cleanup)
+            if settings.queues:
+                app.add_queues(settings.queues)
             if settings.is_set("recovery"):
                 app.recovery = settings.recovery
             if settings.is_set("check_schemas"):
@@ -115,6 +117,7 @@ class Session:
                 limits=settings.limits,
                 schedules=settings.schedules,
                 cleanup=settings.cleanup,
+                queues=settings.queues,
                 recovery=settings.recovery,
                 check_schemas=settings.check_schemas,
             )

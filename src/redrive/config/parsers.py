@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+from redrive.bridge.settings import parse_queues
 from redrive.cleanup.options import parse_policies
 from redrive.config.limits import parse_breaker, parse_limits
 from redrive.domain.recovery_rules import RecoveryRules
@@ -193,6 +194,7 @@ READERS: Final[Mapping[str, Callable[[Any, bool], Any]]] = {
     "schedules": _table(parse_schedules),
     "recovery": _table(RecoveryRules.parse),
     "cleanup": _table(parse_policies),
+    "queues": _table(parse_queues),
     "tenant": lambda raw, text: check_label(raw, "tenant"),
     "actor": lambda raw, text: check_label(raw, "actor"),
     "check_schemas": _boolean,

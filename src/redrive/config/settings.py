@@ -30,6 +30,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, NoReturn
 
+from redrive.bridge.settings import QueueSettings
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.config.limits import told
 from redrive.config.parsers import AS_SLOTS, MIB, OFF, READERS, Expected
@@ -53,7 +54,7 @@ _OF_KUBERNETES: Final = re.compile(
     r"_(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT(?:_\d+_(?:TCP|UDP|SCTP)(?:_(?:PROTO|PORT|ADDR))?)?)$"
 )
 """Suffixes of the variables that Kubernetes sets per Service. For ``redrive-...`` they also start with ``REDRIVE_``."""
-_TABLES: Final = frozenset({"retention", "limits", "breaker", "schedules", "recovery", "cleanup"})
+_TABLES: Final = frozenset({"retention", "limits", "breaker", "schedules", "recovery", "cleanup", "queues"})
 _OTHER_NAMES: Final = {
     "allow_private": "allowed_private",
     "application": "app",
@@ -113,6 +114,7 @@ class Settings:
         schedules: Table of recurring jobs.
         recovery: Table of replay limits and approval rules.
         cleanup: Table of cleanup policies for your own database tables.
+        queues: Table of queues on RabbitMQ, SQS, Redis streams or BullMQ.
         tenant: Default tenant for commands.
         actor: Default name that commands record in the audit log.
         check_schemas: Reject events that fail their JSON Schema when they are published.
@@ -144,6 +146,7 @@ class Settings:
     schedules: Mapping[str, Schedule] | None = field(default=None, hash=False)
     recovery: RecoveryRules = field(default_factory=RecoveryRules)
     cleanup: Mapping[str, RetentionPolicy] | None = field(default=None, hash=False)
+    queues: Mapping[str, QueueSettings] | None = field(default=None, hash=False)
     tenant: str = "default"
     actor: str = field(default_factory=default_actor)
     check_schemas: bool = False
@@ -167,6 +170,8 @@ class Settings:
                 value = "; ".join(f"{one.name}: {one.timing}" for one in value.values())
             elif name == "cleanup" and value is not None:
                 value = "; ".join(f"{one.name}: {one.table}" for one in value.values())
+            elif name == "queues" and value is not None:
+                value = "; ".join(f"{one.name}: {one.kind}" for one in value.values())
             elif name in _TABLES and value is not None:
                 value = told(value)
             if name == "console":

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
+    from redrive.bridge.settings import QueueSettings
     from redrive.domain.delivery import NewDelivery
     from redrive.domain.gates import Gate, Limit
     from redrive.domain.policy import Policy
@@ -60,6 +61,8 @@ class Application(Protocol):
     def limits(self) -> Limits: ...
     @property
     def operations(self) -> Operations: ...
+    @property
+    def queues(self) -> Mapping[str, QueueSettings]: ...
     @property
     def random(self) -> Callable[[], float]: ...
     @property

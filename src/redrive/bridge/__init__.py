@@ -1,0 +1,1 @@
+"""Message brokers as destinations, as sources of jobs, and as sources of dead letters."""

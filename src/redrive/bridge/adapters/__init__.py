@@ -1,0 +1,27 @@
+"""One adapter per broker. Each imports its client library, so it is loaded only when a queue needs it."""
+
+from __future__ import annotations
+
+from importlib import import_module
+
+from redrive.bridge.broker import Broker
+from redrive.bridge.settings import KINDS, QueueSettings
+from redrive.errors import ConfigError
+from redrive.process import fork
+
+
+def open_broker(settings: QueueSettings) -> Broker:
+    """Return an unconnected adapter. Raises :class:`ConfigError` if the extra is missing or the URL is unusable."""
+    try:
+        with fork.GATE:
+            module = import_module(f"{__name__}.{settings.kind.replace('-', '_')}")
+    except ModuleNotFoundError as error:
+        extra = KINDS[settings.kind].extra
+        raise ConfigError(
+            f"queues.{settings.name} needs the Python package {error.name}, which is not installed",
+            param="queues",
+            hint=f"install redrive with its {extra} extra: redrive[{extra}]",
+        ) from None
+    settings.resolve_url()
+    broker: Broker = module.Adapter(settings)
+    return broker

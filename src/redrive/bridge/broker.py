@@ -1,0 +1,105 @@
+"""The interface that each broker adapter implements."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple, Protocol
+
+from redrive.bridge.message import Message
+from redrive.domain.outcome import Category, Outcome
+from redrive.errors import RedriveError
+
+
+class BrokerError(RedriveError):
+    """A broker is unreachable or refused a request. The message never contains a URL or a credential."""
+
+    code = "broker"
+    http_status = 503
+
+    def __init__(self, message: str, category: Category = Category.CONNECT, *, hint: str | None = None) -> None:
+        super().__init__(message, hint=hint)
+        self.category = category
+
+
+class QueueMissing(BrokerError):
+    """The queue or exchange does not exist on the broker."""
+
+    def __init__(self, message: str, name: str) -> None:
+        super().__init__(message, Category.REJECTED, hint=f"create it with `redrive queue setup {name}`")
+
+
+class Outgoing(NamedTuple):
+    """A message to publish, with the public ID and the generation of its delivery."""
+
+    message: Message
+    id: str
+    generation: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Received:
+    """A message that stays in the broker until it is acknowledged.
+
+    Attributes:
+        message: The content. ``origin`` is set if it was read from the dead-letter queue.
+        id: The broker's message, entry or job ID. On RabbitMQ it is ``message_id``, which producers may omit or reuse.
+        redelivered: Whether the broker has handed this message to a consumer before.
+        receipt: The adapter's handle for acknowledging the message.
+        attributes: Broker metadata that is not part of the message, such as SQS system attributes.
+    """
+
+    message: Message
+    id: str | None
+    redelivered: bool = False
+    receipt: Any = field(default=None, repr=False)
+    attributes: Mapping[str, Any] = field(default_factory=dict)
+
+
+class Depth(NamedTuple):
+    """Messages waiting in a queue and in its dead-letter queue. None where there is no such queue."""
+
+    ready: int | None
+    dead: int | None
+
+
+class Broker(Protocol):
+    """One configured queue, used from one event loop. Connects on first use, and again after a failure.
+
+    Methods raise :class:`BrokerError` unless stated otherwise.
+    """
+
+    async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
+        """Publish messages without retrying, and return an outcome for each. Broker failures are outcomes too.
+
+        A message with an ``origin`` returns to that queue only.
+        """
+        ...
+
+    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[Received]:
+        """Return up to ``limit`` messages from the queue or its dead-letter queue, or none after ``wait_s`` seconds."""
+        ...
+
+    async def ack(self, batch: Sequence[Received]) -> None:
+        """Acknowledge messages. Never raises: after a failure the broker redelivers them."""
+        ...
+
+    async def reject(self, batch: Sequence[Received]) -> None:
+        """Move messages to the dead-letter queue. Never raises: after a failure the broker redelivers them."""
+        ...
+
+    async def depth(self) -> Depth:
+        """Count the waiting messages without reading any."""
+        ...
+
+    async def retry_window_s(self) -> float | None:
+        """Return the seconds that the broker takes to dead-letter a failing message, or None if it has no such rule."""
+        ...
+
+    async def setup(self) -> list[str]:
+        """Create the missing parts of the queue and its dead-letter path, and return a description of each."""
+        ...
+
+    async def close(self) -> None:
+        """Disconnect. The broker redelivers unacknowledged messages. Never raises."""
+        ...

@@ -1,0 +1,246 @@
+"""The ``[queues.NAME]`` tables. Errors never quote a value, which may contain a credential."""
+
+from __future__ import annotations
+
+import difflib
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple
+from urllib.parse import urlsplit
+
+from redrive.domain.handlers import QUEUE_PREFIX
+from redrive.domain.policy import JOBS, Policy
+from redrive.domain.values import check_label, check_slug, duration_us
+from redrive.errors import ConfigError, InvalidInput
+from redrive.webhooks.secrets import SecretUnavailable, looks_like_ref, parse_ref, resolve
+
+
+class Kind(NamedTuple):
+    """A kind of broker: its extra, its URL schemes, and the options that it has beyond the common ones."""
+
+    extra: str
+    schemes: tuple[str, ...]
+    options: frozenset[str]
+
+
+_COMMON: Final = frozenset({"kind", "url", "queue", "ca_file", "timeout", "policy", "max_message"})
+_CONSUME: Final = frozenset({"dead", "consume", "key", "tenant", "max_backlog"})
+_IMPORT: Final = frozenset({"import", "idempotent", "watch"})
+_CLIENT_CERTIFICATE: Final = frozenset({"cert_file", "key_file"})
+KINDS: Final = {
+    "rabbitmq": Kind(
+        "rabbitmq", ("amqp", "amqps"), _CONSUME | _IMPORT | _CLIENT_CERTIFICATE | {"exchange", "routing_key"}
+    ),
+    "sqs": Kind("sqs", ("https", "http"), _CONSUME | _IMPORT | {"region"}),
+    "redis-stream": Kind("redis", ("redis", "rediss"), _CONSUME | _CLIENT_CERTIFICATE | {"group", "reclaim"}),
+    "bullmq": Kind("bullmq", ("redis", "rediss"), _IMPORT | _CLIENT_CERTIFICATE | {"prefix"}),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class QueueSettings:
+    """One queue on a broker. Durations are in seconds.
+
+    Attributes:
+        name: The queue's name in redrive, which is also the destination of its deliveries.
+        kind: ``rabbitmq``, ``sqs``, ``redis-stream`` or ``bullmq``.
+        url: The broker's URL, or an ``env:`` or ``file:`` reference to it. For SQS, an optional endpoint or queue URL.
+        queue: The queue's name on the broker. Defaults to ``name``, or is empty if only ``exchange`` is set.
+        dead: The name of its dead-letter queue or stream.
+        exchange: The RabbitMQ exchange for new messages. By default they go directly to ``queue``.
+        routing_key: The routing key to use with ``exchange``.
+        region: The AWS region. Defaults to the region in ``url``, then to the AWS configuration.
+        prefix: The BullMQ key prefix.
+        group: The Redis consumer group.
+        reclaim: Time after which another consumer takes over an unacknowledged Redis stream entry.
+        ca_file: PEM file of certificate authorities to trust.
+        cert_file: PEM file of the client certificate.
+        key_file: PEM file of the client certificate's key, if separate.
+        timeout: Time limit for connecting and for each response.
+        policy: The retry policy for publishing.
+        max_message: The broker's message size limit in bytes, if it is not the default.
+        consume: The handler that runs the queue's messages.
+        key: The header or JSON field that holds a consumed message's idempotency key.
+        tenant: The header or JSON field that holds a consumed message's tenant.
+        max_backlog: Number of waiting jobs at which consuming stops.
+        auto_import: Whether workers import dead letters continuously. Written ``import``.
+        idempotent: Whether the queue's consumer can safely process a message twice.
+        watch: How long a replay waits to see whether a message is dead-lettered again.
+    """
+
+    name: str
+    kind: str
+    url: str = field(default="", repr=False)
+    queue: str = ""
+    dead: str | None = None
+    exchange: str = ""
+    routing_key: str = ""
+    region: str | None = None
+    prefix: str = "bull"
+    group: str = "redrive"
+    reclaim: float = 30.0
+    ca_file: str | None = None
+    cert_file: str | None = None
+    key_file: str | None = None
+    timeout: float = 10.0
+    policy: Policy = JOBS
+    max_message: int | None = None
+    consume: str | None = None
+    key: str | None = None
+    tenant: str | None = None
+    max_backlog: int = 10_000
+    auto_import: bool = False
+    idempotent: bool = False
+    watch: float | None = None
+
+    @property
+    def handler(self) -> str:
+        """The name of the built-in handler that publishes to this queue."""
+        return QUEUE_PREFIX + self.name
+
+    @property
+    def is_fifo(self) -> bool:
+        """Whether this is an SQS FIFO queue."""
+        return self.kind == "sqs" and self.queue.endswith(".fifo")
+
+    def resolve_url(self) -> str:
+        """Return the URL, credentials included. Raises :class:`ConfigError` if it is unavailable or malformed."""
+        url = self.url
+        try:
+            if looks_like_ref(url):
+                url = resolve(parse_ref(url, "url")).reveal().decode(errors="replace")
+            _check_url(self, url)
+        except (InvalidInput, SecretUnavailable) as error:
+            raise ConfigError(f"queues.{self.name}: {error.message}", param="queues", hint=error.hint) from None
+        return url
+
+
+def parse_queues(tables: Mapping[str, Any]) -> dict[str, QueueSettings]:
+    """Validate the ``[queues]`` table without reading secrets or contacting a broker. Raises :class:`ConfigError`."""
+    if not isinstance(tables, Mapping):
+        raise ConfigError("queues must map each queue's name to its options", param="queues")
+    queues = {}
+    for name, table in tables.items():
+        try:
+            check_slug(name, "the name", max_length=80)
+            queues[name] = table if isinstance(table, QueueSettings) else _parse(name, table)
+        except InvalidInput as error:
+            raise ConfigError(f"queues.{name}: {error.message}", param="queues", hint=error.hint) from None
+    return queues
+
+
+def _parse(name: str, table: Any) -> QueueSettings:
+    if not isinstance(table, Mapping):
+        raise InvalidInput("expected a table, such as [queues.orders]")
+    kind = table.get("kind")
+    if not isinstance(kind, str) or kind not in KINDS:
+        raise InvalidInput(f"kind must be one of {', '.join(KINDS)}")
+    allowed = sorted(_COMMON | KINDS[kind].options)
+    values = {}
+    for option, raw in table.items():
+        if option not in allowed:
+            near = difflib.get_close_matches(str(option), allowed, 1, 0.75)
+            hint = f"did you mean {near[0]}?" if near else f"the options are: {', '.join(allowed)}"
+            raise InvalidInput(f"{option!r} is not an option of {kind} queues", hint=hint)
+        values["auto_import" if option == "import" else option] = _READERS.get(option, _name)(raw, option)
+    url = values.get("url", "")
+    if "exchange" not in values:
+        values.setdefault("queue", (kind == "sqs" and _queue_in(url)) or name)
+    settings = QueueSettings(name, **values)
+    if looks_like_ref(url):
+        parse_ref(url, "url")
+    else:
+        _check_url(settings, url)
+    _check_combination(settings)
+    return settings
+
+
+def _check_combination(settings: QueueSettings) -> None:
+    if settings.routing_key and not settings.exchange:
+        raise InvalidInput("routing_key requires exchange")
+    if settings.key_file and not settings.cert_file:
+        raise InvalidInput("key_file requires cert_file")
+    if settings.consume and not settings.dead:
+        raise InvalidInput("consume requires dead", hint="name the queue that receives undecodable messages")
+    if settings.auto_import and not settings.dead and settings.kind != "bullmq":
+        raise InvalidInput("import requires dead", hint="name the dead-letter queue to import from")
+    if settings.dead and not settings.queue:
+        raise InvalidInput("dead requires queue", hint="name the queue that the dead letters come from")
+    if settings.dead == settings.queue:
+        raise InvalidInput("dead and queue must be different queues")
+    if settings.kind == "sqs" and settings.dead and settings.dead.endswith(".fifo") != settings.is_fifo:
+        raise InvalidInput("queue and dead must both be FIFO queues, or both be standard queues")
+
+
+def _queue_in(url: str) -> str:
+    """Return the queue name in ``https://HOST/ACCOUNT/NAME``, or an empty string for any other URL."""
+    parts = url.rstrip("/").split("/")
+    return parts[4] if url.startswith("http") and len(parts) == 5 else ""
+
+
+def _check_url(settings: QueueSettings, url: str) -> None:
+    if not url and settings.kind == "sqs":
+        return
+    schemes = KINDS[settings.kind].schemes
+    try:
+        parts = urlsplit(url)
+        # An @ after the host means that an unescaped password was cut short and would be read as the host.
+        stray = "@" in parts.path + parts.query + parts.fragment
+        valid = parts.scheme in schemes and parts.hostname and parts.port != 0 and not stray
+    except ValueError:
+        valid = False
+    if not valid:
+        raise InvalidInput(
+            f"url must be a URL with a host that starts with {' or '.join(f'{scheme}://' for scheme in schemes)}",
+            hint="percent-encode special characters in the password; use env:NAME to read the URL from a variable",
+        )
+    if (settings.ca_file or settings.cert_file) and parts.scheme not in ("amqps", "rediss", "https"):
+        raise InvalidInput(f"ca_file and cert_file require TLS, so url must start with {parts.scheme}s://")
+    if settings.kind == "sqs" and parts.username:
+        raise InvalidInput("an SQS url cannot contain credentials", hint="use the AWS credential chain")
+    if settings.kind == "sqs" and _queue_in(url) not in ("", settings.queue):
+        raise InvalidInput("url and queue name different queues", hint="set queue to the last part of the URL")
+
+
+def _text(raw: Any, option: str) -> str:
+    return check_label(raw, option, max_length=4096)
+
+
+def _name(raw: Any, option: str) -> str:
+    if len(_text(raw, option).encode()) > 255:
+        raise InvalidInput(f"{option} is longer than 255 bytes")
+    return str(raw)
+
+
+def _boolean(raw: Any, option: str) -> bool:
+    if not isinstance(raw, bool):
+        raise InvalidInput(f"{option} must be true or false")
+    return raw
+
+
+def _count(raw: Any, option: str) -> int:
+    if isinstance(raw, bool) or not isinstance(raw, int) or raw < 1:
+        raise InvalidInput(f"{option} must be a whole number greater than 0")
+    return raw
+
+
+def _seconds(raw: Any, option: str) -> float:
+    if not (microseconds := duration_us(raw, option)):
+        raise InvalidInput(f"{option} must be greater than 0")
+    return microseconds / 1e6
+
+
+def _policy(raw: Any, option: str) -> Policy:
+    if not isinstance(raw, Policy):
+        raise InvalidInput("policy must be a Policy")
+    return raw
+
+
+_READERS: Final[Mapping[str, Callable[[Any, str], Any]]] = {
+    **dict.fromkeys(("url", "ca_file", "cert_file", "key_file"), _text),
+    **dict.fromkeys(("import", "idempotent"), _boolean),
+    **dict.fromkeys(("max_message", "max_backlog"), _count),
+    **dict.fromkeys(("timeout", "reclaim", "watch"), _seconds),
+    "consume": check_slug,
+    "policy": _policy,
+}
