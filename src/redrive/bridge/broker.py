@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from redrive.bridge.message import Message
 from redrive.domain.outcome import Category, Outcome
 from redrive.errors import RedriveError
+
+BATCH_BYTES: Final = 32 * 2**20
+"""Size after which an adapter stops adding messages to a received batch, where the protocol allows."""
 
 
 class BrokerError(RedriveError):

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from dataclasses import dataclass, field, fields
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from redrive.domain.handlers import QUEUE_PREFIX
-from redrive.domain.policy import JOBS, Policy
+from redrive.domain.policy import JOBS, OnUnknown, Policy
 from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.errors import ConfigError, InvalidInput
 from redrive.webhooks.secrets import SecretUnavailable, looks_like_ref, parse_ref, resolve
+
+if TYPE_CHECKING:
+    import ssl
 
 
 class Kind(NamedTuple):
@@ -102,6 +105,28 @@ class QueueSettings:
     def is_fifo(self) -> bool:
         """Whether this is an SQS FIFO queue."""
         return self.kind == "sqs" and self.queue.endswith(".fifo")
+
+    @property
+    def dead_queue(self) -> str:
+        """The dead-letter queue's name. Raises :class:`ConfigError` if there is none."""
+        if self.dead is None:
+            raise ConfigError(f"queues.{self.name} has no dead-letter queue", param="queues", hint='set dead = "NAME"')
+        return self.dead
+
+    def tls_context(self) -> ssl.SSLContext:
+        """Return a TLS context that verifies the broker. Raises :class:`ConfigError` if a file is unusable."""
+        import ssl
+
+        option = "ca_file"
+        try:
+            context = ssl.create_default_context(cafile=self.ca_file)
+            if self.cert_file:
+                option = "cert_file or key_file"
+                context.load_cert_chain(self.cert_file, self.key_file, password="")
+        except OSError:
+            problem = f"queues.{self.name}: {option} is not a readable, unencrypted PEM file"
+            raise ConfigError(problem, param="queues") from None
+        return context
 
     def resolve_url(self) -> str:
         """Return the URL, credentials included. Raises :class:`ConfigError` if it is unavailable or malformed."""
@@ -231,8 +256,15 @@ def _seconds(raw: Any, option: str) -> float:
 
 
 def _policy(raw: Any, option: str) -> Policy:
+    names = [item.name for item in fields(Policy)]
+    if isinstance(raw, Mapping) and raw.keys() <= set(names):
+        # Policy reads numbers as microseconds, but in configuration they are seconds.
+        durations = raw.keys() & {"max_age", "base", "cap", "floor", "retry_after_cap"}
+        raw = Policy(**{**raw, **{name: f"{duration_us(raw[name], name)}us" for name in durations}})
     if not isinstance(raw, Policy):
-        raise InvalidInput("policy must be a Policy")
+        raise InvalidInput(f"policy must be a table with any of: {', '.join(names)}")
+    if raw.on_unknown is OnUnknown.CONFIRM:
+        raise InvalidInput("policy on_unknown must be retry or hold, because a broker cannot confirm a past publish")
     return raw
 
 

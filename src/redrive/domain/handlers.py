@@ -18,9 +18,12 @@ OWN_RETENTION: Final = "ledger"
 """Name of the built-in cleanup policy for ledger retention."""
 
 
-def runs_user_code(handler: str) -> bool:
-    """Return whether a handler runs application code, which can crash the process or have unreported side effects."""
-    return handler != WEBHOOK
+def runs_user_code(handler: str, destination: str = "") -> bool:
+    """Return whether a handler runs application code, which can crash the process or have unreported side effects.
+
+    An application's own handler may be named ``queue.NAME`` too, so a built-in one is recognized by its destination.
+    """
+    return handler != WEBHOOK and not (destination and handler == QUEUE_PREFIX + destination)
 
 
 def has_registered_destinations(handler: str) -> bool:

@@ -81,7 +81,7 @@ def prepare(
         )
     unique = secrets.token_bytes(16) if spec.key is UNIQUE else None
     key: Key = unique if spec.key is UNIQUE else spec.key
-    return NewDelivery(
+    delivery = NewDelivery(
         identity.delivery_id(name, spec.tenant, key),
         name,
         spec.tenant,
@@ -96,6 +96,7 @@ def prepare(
         available_at=None if spec.at is None else _at(spec.at, clock),
         key_text=identity.key_text(key),
     )
+    return delivery if known is None or known.admit is None else known.admit(delivery)
 
 
 def scheduled(handlers: Mapping[str, JobHandler], max_payload_bytes: int, schedule: Schedule, due: int) -> NewDelivery:

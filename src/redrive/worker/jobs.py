@@ -14,7 +14,7 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Any, Final, TypedDict
 
-from redrive.domain.delivery import Lease
+from redrive.domain.delivery import Lease, NewDelivery
 from redrive.domain.envelope import Decoder, Decoders, Undecodable
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import (
@@ -111,6 +111,8 @@ class JobHandler:
         self._was_closed = was_closed
         self._stopped = stopped
         self.is_async = is_async(function)
+        self.admit: Callable[[NewDelivery], NewDelivery] | None = None
+        """Validates and completes each new delivery. Set for the built-in queue handlers."""
 
     @property
     def envelope_versions(self) -> frozenset[int]:

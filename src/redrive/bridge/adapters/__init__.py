@@ -22,6 +22,7 @@ def open_broker(settings: QueueSettings) -> Broker:
             param="queues",
             hint=f"install redrive with its {extra} extra: redrive[{extra}]",
         ) from None
-    settings.resolve_url()
+    if settings.ca_file or settings.cert_file:
+        settings.tls_context()
     broker: Broker = module.Adapter(settings)
     return broker

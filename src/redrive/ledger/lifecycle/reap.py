@@ -83,7 +83,7 @@ def _mark_for_isolation(tx: Tx, seq: int, generation: int, row: StateRow) -> Non
     """
     if row.disposition != Disposition.WAITING:
         return
-    if runs_user_code(row.handler) or tx.rows(sql("solo_losses"), (seq, generation))[0][0] > 1:
+    if runs_user_code(row.handler, row.destination) or tx.rows(sql("solo_losses"), (seq, generation))[0][0] > 1:
         tx.post(sql("solo_mark"), (seq,))
 
 

@@ -1,0 +1,261 @@
+"""Awaitable connections and channels on top of pika's callback interface."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+from collections import deque
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from itertools import takewhile
+from typing import Any, Final
+
+import pika
+from pika.adapters.asyncio_connection import AsyncioConnection
+from pika.exceptions import AMQPError, ChannelClosedByBroker
+
+from redrive.bridge.adapters.failures import INVALID, Failures
+from redrive.bridge.broker import BrokerError, QueueMissing
+from redrive.bridge.message import ID_HEADER
+from redrive.bridge.settings import QueueSettings
+from redrive.domain.outcome import DELIVERED, Category, Outcome
+from redrive.errors import ConfigError
+
+_ACCESS_REFUSED: Final = 403
+_NOT_FOUND: Final = 404
+_SIZE_LIMIT: Final = re.compile(r"larger than (?:configured )?max size (\d+)")
+
+
+def _resolve(future: asyncio.Future[Any], value: Any) -> None:
+    if not future.done():
+        future.set_result(value)
+
+
+def _parameters(settings: QueueSettings) -> pika.URLParameters:
+    url = settings.resolve_url()
+    try:
+        parameters = pika.URLParameters(url)
+    except Exception:
+        raise ConfigError(f"queues.{settings.name}: url has an invalid user or query option", param="queues") from None
+    parameters.connection_attempts = 1
+    parameters.socket_timeout = parameters.stack_timeout = parameters.blocked_connection_timeout = settings.timeout
+    # pika disconnects on a larger message, which would then block the queue.
+    parameters.max_inbound_message_body_size = parameters.MAX_INBOUND_MESSAGE_BODY_SIZE_LIMIT
+    if parameters.ssl_options is not None:
+        parameters.ssl_options = pika.SSLOptions(settings.tls_context(), parameters.host)
+    return parameters
+
+
+class Connection:
+    """A connection that opens on demand. It rereads the URL each time, so credentials can be rotated."""
+
+    def __init__(self, settings: QueueSettings) -> None:
+        _parameters(settings)
+        self.settings = settings
+        self.failures = Failures(settings.name)
+        self._raw: Any = None
+        self._opened: asyncio.Future[BaseException | None]
+        self._closed: asyncio.Future[None]
+
+    async def channel(self, subject: str) -> Channel:
+        """Open a channel. ``subject`` names its queue or exchange in errors."""
+        if self._raw is None or self._raw.is_closed or self._raw.is_closing:
+            self._connect()
+        raw = self._raw
+        if (error := await asyncio.shield(self._opened)) or not raw.is_open:
+            text, category = repr(error), Category.CONNECT
+            if re.search("ACCESS_REFUSED|NOT_ALLOWED", text):
+                category = Category.CREDENTIAL_REFUSED
+            elif "SSL" in text:
+                category = Category.TLS
+            raise self.failures.error(category, type(error).__name__)
+        channel = Channel(self, raw, subject)
+        await channel.reply()
+        return channel
+
+    @contextlib.asynccontextmanager
+    async def temporary(self, subject: str) -> AsyncIterator[Channel]:
+        """Open a channel for requests that may fail, since a failure closes the channel."""
+        channel = await self.channel(subject)
+        try:
+            yield channel
+        finally:
+            with contextlib.suppress(AMQPError):
+                channel.raw.close()
+
+    def _connect(self) -> None:
+        try:
+            parameters = _parameters(self.settings)
+        except ConfigError as error:
+            raise BrokerError(error.message, hint=error.hint) from None
+        loop = asyncio.get_running_loop()
+        opened = self._opened = loop.create_future()
+        closed = self._closed = loop.create_future()
+
+        def ended(_: object, error: BaseException) -> None:
+            _resolve(opened, error)
+            _resolve(closed, None)
+
+        self._raw = AsyncioConnection(parameters, lambda _: _resolve(opened, None), ended, ended, loop)
+
+    async def close(self) -> None:
+        """Close the connection, waiting briefly for the broker to process the last acknowledgements."""
+        raw, self._raw = self._raw, None
+        if raw is not None:
+            with contextlib.suppress(AMQPError):
+                raw.close()
+            await asyncio.wait([self._closed], timeout=min(2.0, self.settings.timeout))
+
+
+@dataclass(slots=True)
+class _Unconfirmed:
+    future: asyncio.Future[Outcome]
+    id: object
+    body: bytes
+    returned: bool = False
+
+
+class Channel:
+    """A channel for one queue or exchange, with one request at a time. It is unusable once ``error`` is set."""
+
+    def __init__(self, connection: Connection, raw: Any, subject: str) -> None:
+        self._settings, self._failures, self._subject = connection.settings, connection.failures, subject
+        self._loop = asyncio.get_running_loop()
+        self._reply: asyncio.Future[Any] = self._loop.create_future()
+        self._unconfirmed: dict[int, _Unconfirmed] = {}
+        self._published = 0
+        self._prefetch = 0
+        self._arrived = asyncio.Event()
+        self._inbox: deque[tuple[Any, ...]] = deque()
+        self.error: BrokerError | None = None
+        self.raw = raw.channel(on_open_callback=self._on_reply)
+        self.raw.add_on_close_callback(self._on_close)
+        self.raw.add_on_return_callback(self._on_return)
+        self.raw.add_on_cancel_callback(lambda _: self.raw.is_open and self.raw.close())
+        self.raw.add_callback(lambda _: self._on_reply(), [pika.spec.Basic.GetEmpty], one_shot=False)
+
+    async def call(self, method: str, *arguments: Any, **options: Any) -> Any:
+        """Call a method of pika's channel and return the arguments of its callback."""
+        if not self.raw.is_open:
+            raise self._lost()
+        self._reply = self._loop.create_future()
+        getattr(self.raw, method)(*arguments, callback=self._on_reply, **options)
+        return await self.reply()
+
+    async def reply(self) -> Any:
+        """Wait for the response to the current request."""
+        try:
+            await self.wait([self._reply])
+        except asyncio.CancelledError:
+            with contextlib.suppress(AMQPError):
+                self.raw.close()  # a late response would be mistaken for that of the next request
+            raise
+        if self.error is not None:
+            raise self.error
+        return self._reply.result()
+
+    async def wait(self, futures: list[asyncio.Future[Any]]) -> None:
+        """Wait for this channel's futures. After the timeout, resolve them as failed and abandon the connection."""
+        timer = self._loop.call_later(self._settings.timeout, self._on_timeout)
+        try:
+            for future in futures:
+                await future
+        finally:
+            timer.cancel()
+
+    async def consume(self, queue: str, limit: int, wait_s: float) -> list[tuple[Any, ...]]:
+        """Return up to ``limit`` deliveries, each as (channel, method, properties, body)."""
+        if limit > self._prefetch:
+            # A consumer's prefetch is fixed, and cancelling it requeues messages, so add one for the difference.
+            await self.call("basic_qos", prefetch_count=limit - self._prefetch)
+            await self.call("basic_consume", queue, self._on_message)
+            self._prefetch = limit
+        if not self._inbox:
+            self._arrived.clear()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(wait_s):
+                    await self._arrived.wait()
+        if self.error is not None:
+            raise self.error
+        return [self._inbox.popleft() for _ in range(min(limit, len(self._inbox)))]
+
+    def publish(self, exchange: str, key: str, body: bytes, properties: dict[str, Any]) -> asyncio.Future[Outcome]:
+        """Publish a mandatory message. The channel must be in confirm mode."""
+        future: asyncio.Future[Outcome] = self._loop.create_future()
+        if not self.raw.is_open:
+            future.set_result(self._failures.outcome(self._lost()))
+            return future
+        try:
+            self.raw.basic_publish(exchange, key, body, pika.BasicProperties(**properties), mandatory=True)
+        except (AMQPError, TypeError, ValueError):  # pika encodes the whole message before it writes
+            future.set_result(INVALID)
+        else:
+            self._published += 1
+            self._unconfirmed[self._published] = _Unconfirmed(future, properties["headers"].get(ID_HEADER), body)
+        return future
+
+    def on_confirm(self, frame: Any) -> None:
+        """Resolve the messages that an ack or nack covers."""
+        last = frame.method.delivery_tag
+        for tag in list(takewhile(last.__ge__, self._unconfirmed)) if frame.method.multiple else [last]:
+            if (sent := self._unconfirmed.pop(tag, None)) is None:
+                continue
+            outcome = DELIVERED
+            if sent.returned:
+                outcome = self._failures.outcome(self._missing())
+            elif isinstance(frame.method, pika.spec.Basic.Nack):
+                outcome = self._failures.outcome(self._failures.error(Category.REJECTED, "nack"))
+            _resolve(sent.future, outcome)
+
+    def _on_return(self, _channel: object, _method: object, properties: Any, body: bytes) -> None:
+        """Mark an unroutable message. Its return has no delivery tag, and is followed by an ordinary ack."""
+        returned = ((properties.headers or {}).get(ID_HEADER), body)
+        for sent in self._unconfirmed.values():
+            if not sent.returned and (sent.id, sent.body) == returned:
+                sent.returned = True
+                return
+
+    def _on_reply(self, *arguments: Any) -> None:
+        _resolve(self._reply, arguments)
+
+    def _on_message(self, *delivery: Any) -> None:
+        self._inbox.append(delivery)
+        self._arrived.set()
+
+    def _on_timeout(self) -> None:
+        self._fail(self._failures.error(Category.TIMEOUT_SENT, f"{self._settings.timeout:g} s"))
+        with contextlib.suppress(AMQPError):
+            self.raw.connection.close()
+
+    def _on_close(self, _: object, reason: BaseException) -> None:
+        error = self._failures.error(Category.CONNECTION_LOST, type(reason).__name__)
+        if isinstance(reason, ChannelClosedByBroker):
+            # If the channel has worked before, some unconfirmed messages may have been stored before the refusal.
+            certain = len(self._unconfirmed) == self._published
+            if certain and reason.reply_code == _NOT_FOUND:
+                error = self._missing()
+            elif certain and reason.reply_code == _ACCESS_REFUSED:
+                error = self._failures.error(Category.CREDENTIAL_REFUSED, self._subject)
+            elif limit := _SIZE_LIMIT.search(reason.reply_text):
+                for sent in self._unconfirmed.values():
+                    if len(sent.body) > int(limit[1]):
+                        _resolve(sent.future, INVALID)
+            elif not self._unconfirmed:
+                error = self._failures.error(Category.REJECTED, f"code {reason.reply_code} for {self._subject}")
+        self._fail(error)
+
+    def _fail(self, error: BrokerError) -> None:
+        self.error = self.error or error
+        for sent in self._unconfirmed.values():
+            _resolve(sent.future, self._failures.outcome(error, written=True))
+        self._unconfirmed.clear()
+        self._on_reply()
+        self._arrived.set()
+
+    def _lost(self) -> BrokerError:
+        return self.error or self._failures.error(Category.CONNECTION_LOST, "closing")
+
+    def _missing(self) -> QueueMissing:
+        name = self._settings.name
+        return QueueMissing(f"queue {name}: {self._subject} does not exist on the broker", name)

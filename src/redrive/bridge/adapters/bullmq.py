@@ -1,0 +1,162 @@
+"""BullMQ queues and their failed sets. All writes go through the official client's scripts."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import re
+import time
+from collections import deque
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+import bullmq
+from redis.exceptions import RedisError
+
+from redrive.bridge.adapters.failures import Failures
+from redrive.bridge.adapters.redis_connection import create_client, translated
+from redrive.bridge.broker import BrokerError, Depth, Outgoing, Received
+from redrive.bridge.message import Message
+from redrive.bridge.settings import QueueSettings
+from redrive.domain.outcome import DELIVERED, NO_OP, Category, Outcome, OutcomeKind
+
+_SKEW_MS: Final = 60_000
+"""The failed set is ordered by the workers' clocks, so a job can appear this far behind the newest one."""
+_JOB_REMOVED: Final = Outcome(OutcomeKind.PERMANENT, Category.GONE)
+
+
+class Adapter:
+    """Implements :class:`~redrive.bridge.broker.Broker`. Only failed jobs can be received, and they stay in Redis."""
+
+    def __init__(self, settings: QueueSettings) -> None:
+        self._settings = settings
+        self._failures = Failures(settings.name)
+        self._client = create_client(settings, decode_responses=True)
+        self._queue = bullmq.Queue(settings.queue, {"connection": self._client, "prefix": settings.prefix})
+        self._key = self._queue.toKey
+        self._after = -1.0
+        self._horizon = time.time() * 1000 - _SKEW_MS
+        self._recent: set[tuple[str, float]] = set()
+        self._unread: deque[str] = deque()
+
+    async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
+        try:
+            await self._check_version()
+        except BrokerError as error:
+            return [self._failures.outcome(error)] * len(batch)
+        added = await self._add([item for item in batch if item.message.origin is None])
+        return [added if item.message.origin is None else await self._retry(item.message.origin) for item in batch]
+
+    async def _check_version(self) -> None:
+        """Refuse client 3 on a queue older than BullMQ 6, where it loses jobs written while the queue is paused."""
+        with translated(self._failures):
+            version = re.match(r"bullmq:(\d+)", await self._client.hget(self._key("meta"), "version") or "")
+        if int(bullmq.__version__.partition(".")[0]) >= 3 and (version is None or int(version[1]) < 6):
+            raise BrokerError(
+                f"queue {self._settings.name}: Python bullmq {bullmq.__version__} can lose jobs before BullMQ 6,"
+                f" and this queue's version is {version[1] if version else 'unknown'}",
+                Category.POLICY,
+                hint="install 'bullmq<3', or open the queue with BullMQ 6",
+            )
+
+    async def _add(self, batch: Sequence[Outgoing]) -> Outcome:
+        jobs = []
+        for message, delivery_id, _ in batch:
+            options = {**message.headers, "jobId": delivery_id}
+            name = options.pop("name", self._settings.name)
+            jobs.append({"name": name, "data": json.loads(message.body), "opts": options})
+        try:
+            with translated(self._failures):
+                if jobs:
+                    await self._queue.addBulk(jobs)
+        except BrokerError as error:
+            outcome = self._failures.outcome(error, written=True)
+            # Redis does not roll back, so the jobs before a refused one may have been added.
+            return Outcome(OutcomeKind.UNKNOWN, error.category) if error.category is Category.REJECTED else outcome
+        return DELIVERED
+
+    async def _retry(self, origin: Mapping[str, Any]) -> Outcome:
+        written = False
+        try:
+            with translated(self._failures):
+                job = await bullmq.Job.fromId(self._queue, origin["job_id"])
+                if job is None or int(job.timestamp) != origin["timestamp"]:
+                    return _JOB_REMOVED
+                if int(job.finishedOn or 0) != origin["finished_on"]:
+                    return NO_OP
+                written = True
+                try:
+                    await job.retry()
+                except TypeError:  # the client's error for a job that has left the failed set
+                    return NO_OP if await self._client.exists(self._key(job.id)) else _JOB_REMOVED
+        except BrokerError as error:
+            return self._failures.outcome(error, written=written)
+        return DELIVERED
+
+    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[Received]:
+        if not dead:
+            raise BrokerError(f"queue {self._settings.name}: BullMQ queues cannot be consumed", Category.POLICY)
+        with translated(self._failures):
+            if batch := await self._read_failed(limit):
+                return batch
+            await asyncio.sleep(wait_s)
+            return await self._read_failed(limit)
+
+    async def _read_failed(self, limit: int) -> list[Received]:
+        batch: list[Received] = []
+        while not batch and (self._unread or await self._scan(limit)):
+            pipeline = self._client.pipeline()
+            for index in range(min(limit, len(self._unread))):
+                pipeline.zscore(self._key("failed"), self._unread[index])
+                pipeline.hmget(self._key(self._unread[index]), ["name", "data", "timestamp", "finishedOn"])
+            replies = await pipeline.execute()
+            for score, (name, data, created, finished) in zip(replies[::2], replies[1::2], strict=True):
+                job_id = self._unread.popleft()
+                if score is not None and created is not None:
+                    times = {"timestamp": int(float(created)), "finished_on": int(float(finished or 0))}
+                    origin = {"queue": self._settings.queue, "job_id": job_id, **times}
+                    batch.append(Received(Message((data or "{}").encode(), {"name": name}, origin=origin), job_id))
+        return batch
+
+    async def _scan(self, limit: int) -> bool:
+        """List the next page of failed jobs. At the end, rewind to allow for clock skew and return False."""
+        failed = self._key("failed")
+        page = await self._client.zrangebyscore(failed, f"({self._after}", "+inf", 0, limit, withscores=True)
+        if not page:
+            self._after = min(self._after, self._horizon)
+            self._recent = {entry for entry in self._recent if entry[1] > self._after}
+            self._horizon = time.time() * 1000 - _SKEW_MS
+            return False
+        last = page[-1][1]
+        # Paging by offset would skip jobs when others are removed, so each page includes all ties of its last score.
+        page += await self._client.zrangebyscore(failed, last, last, withscores=True)
+        new = [entry for entry in dict(page).items() if entry not in self._recent]
+        self._unread.extend(job_id for job_id, _ in new)
+        self._recent.update(entry for entry in new if entry[1] > self._horizon)
+        self._after = last
+        return True
+
+    async def ack(self, batch: Sequence[Received]) -> None:
+        """Leave the jobs in the failed set, where a replay retries them."""
+
+    async def reject(self, batch: Sequence[Received]) -> None:
+        """Leave the jobs in the failed set, which is BullMQ's dead-letter queue."""
+
+    async def depth(self) -> Depth:
+        await self._check_version()
+        with translated(self._failures):
+            pipeline = self._client.pipeline().llen(self._key("wait")).llen(self._key("paused"))
+            *waiting, failed = await pipeline.zcard(self._key("prioritized")).zcard(self._key("failed")).execute()
+        return Depth(sum(waiting), failed)
+
+    async def retry_window_s(self) -> float | None:
+        return None
+
+    async def setup(self) -> list[str]:
+        await self._check_version()
+        return []
+
+    async def close(self) -> None:
+        with contextlib.suppress(RedisError, OSError):
+            await self._client.aclose()

@@ -1,0 +1,53 @@
+"""Outcomes and log messages for failed broker requests."""
+
+from __future__ import annotations
+
+import logging
+import time
+from typing import Final
+
+from redrive.bridge.broker import BrokerError
+from redrive.domain.outcome import Category, Outcome, OutcomeKind
+
+_log = logging.getLogger("redrive.bridge")
+REPEAT_S: Final = 30.0
+INVALID: Final = Outcome(OutcomeKind.PERMANENT, Category.PAYLOAD_INVALID)
+_EXPLANATIONS: Final = {
+    Category.CONNECT: ("cannot connect to the broker", "check url, and that the broker is running"),
+    Category.TLS: ("the TLS handshake failed", "check the host name and port; set ca_file for a private authority"),
+    Category.CREDENTIAL_REFUSED: ("access was refused", "check the credentials and their permissions"),
+    Category.REJECTED: ("the broker refused the request", "check the queue's limits and the broker's log"),
+    Category.HTTP_429: ("the broker is throttling requests", "set a rate limit for this destination"),
+    Category.HTTP_5XX: ("the broker reported an internal error", None),
+    Category.TIMEOUT_SENT: ("the broker did not respond in time", "check the broker's load, or raise timeout"),
+    Category.CONNECTION_LOST: ("the connection was lost", None),
+}
+_AMBIGUOUS: Final = frozenset({Category.HTTP_5XX, Category.TIMEOUT_SENT, Category.CONNECTION_LOST})
+_UNSENT: Final = {Category.TIMEOUT_SENT: Category.TIMEOUT_UNSENT, Category.CONNECTION_LOST: Category.CONNECT}
+
+
+class Failures:
+    """Describes one queue's failures. A client's error text can contain credentials, so it is never included."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._quiet_until: dict[str, float] = {}
+
+    def error(self, category: Category, code: str) -> BrokerError:
+        """Build an error from a category and an exception's class name or a broker's error code."""
+        problem, hint = _EXPLANATIONS[category]
+        return BrokerError(f"queue {self._name}: {problem} ({code})", category, hint=hint)
+
+    def log(self, error: BrokerError) -> None:
+        """Log an error, unless it was logged within the last :data:`REPEAT_S` seconds."""
+        now = time.monotonic()
+        if now >= self._quiet_until.get(error.message, now):
+            self._quiet_until[error.message] = now + REPEAT_S
+            _log.warning("%s%s", error, f"; {error.hint}" if error.hint else "")
+
+    def outcome(self, error: BrokerError, *, written: bool = False) -> Outcome:
+        """Log a failed publish and return its outcome. ``written`` means that the message may have left the client."""
+        self.log(error)
+        if written and error.category in _AMBIGUOUS:
+            return Outcome(OutcomeKind.UNKNOWN, error.category)
+        return Outcome(OutcomeKind.RETRYABLE, _UNSENT.get(error.category, error.category), error=type(error).__name__)

@@ -1,0 +1,214 @@
+"""RabbitMQ, with publisher confirms and mandatory routing."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from pika.data import LongLong
+from pika.exceptions import AMQPError
+
+from redrive.bridge.adapters.amqp import Channel, Connection
+from redrive.bridge.broker import BATCH_BYTES, BrokerError, Depth, Outgoing, QueueMissing, Received
+from redrive.bridge.message import ID_HEADER, Message, Typed
+from redrive.bridge.settings import QueueSettings
+from redrive.domain.outcome import DELIVERED, Outcome
+
+_PROPERTIES: Final = (
+    *("content_type", "content_encoding", "delivery_mode", "priority", "correlation_id", "reply_to", "expiration"),
+    *("message_id", "timestamp", "type", "user_id", "app_id", "cluster_id"),
+)
+# Resending these would copy the message to other queues, expire it again, or close the channel.
+_UNSENT_PROPERTIES: Final = frozenset({"user_id", "expiration"})
+_UNSENT_HEADERS: Final = frozenset(
+    {"CC", "BCC", "x-death", "x-delivery-count", "x-acquired-count"}
+    | {f"x-{which}-death-{part}" for which in ("first", "last") for part in ("queue", "reason", "exchange")}
+)
+_PERSISTENT: Final = 2
+_MAX_PREFETCH: Final = 2000
+_REJECT_AGAIN_S: Final = 5.0
+
+
+class Adapter:
+    """Implements :class:`~redrive.bridge.broker.Broker`."""
+
+    def __init__(self, settings: QueueSettings) -> None:
+        self._settings = settings
+        self._connection = Connection(settings)
+        self._return_exchange = f"redrive.return.{settings.queue}"
+        self._channels: dict[tuple[str, bool], Channel] = {}
+        self._opening = asyncio.Lock()
+        self._unrejected: list[Received] = []
+        self._reject_at = 0.0
+
+    async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
+        routes = [self._route(item.message) for item in batch]
+        outcomes: dict[int, Outcome] = {}
+        for exchange in {exchange for exchange, _ in routes}:
+            messages = {}
+            for index, (message, delivery_id, _) in enumerate(batch):
+                if routes[index][0] == exchange:
+                    properties = _properties(message, {ID_HEADER: delivery_id})
+                    if message.origin is None:
+                        properties = {"message_id": delivery_id, "delivery_mode": _PERSISTENT, **properties}
+                    messages[index] = (routes[index][1], message.body, properties)
+            outcomes.update(zip(messages, await self._send(exchange, list(messages.values())), strict=True))
+        return [outcomes[index] for index in range(len(batch))]
+
+    def _route(self, message: Message) -> tuple[str, str]:
+        """Choose the exchange and routing key. A dead letter avoids its original exchange, which has other queues."""
+        settings = self._settings
+        if message.origin is None:
+            return (settings.exchange, settings.routing_key) if settings.exchange else ("", settings.queue)
+        key = message.origin.get("routing_key", settings.queue)
+        return "" if key == settings.queue else self._return_exchange, key
+
+    async def _send(self, exchange: str, messages: Sequence[tuple[str, bytes, dict[str, Any]]]) -> list[Outcome]:
+        subject = f"exchange {exchange} or its binding" if exchange else messages[0][0]
+        try:
+            if exchange == self._return_exchange:
+                async with self._connection.temporary(f"{self._settings.queue} via {exchange}") as channel:
+                    await channel.call("exchange_declare", exchange, "fanout", durable=True, auto_delete=True)
+                    await channel.call("queue_bind", self._settings.queue, exchange)
+            channel = await self._channel(subject, publishing=True)
+        except BrokerError as error:
+            return [self._connection.failures.outcome(error)] * len(messages)
+        confirms = [channel.publish(exchange, *message) for message in messages]
+        await channel.wait(confirms)
+        return [confirm.result() for confirm in confirms]
+
+    async def _channel(self, subject: str, *, publishing: bool = False) -> Channel:
+        async with self._opening:
+            channel = self._channels.get((subject, publishing))
+            if channel is None or not channel.raw.is_open:
+                channel = await self._connection.channel(subject)
+                if publishing:
+                    await channel.call("confirm_delivery", channel.on_confirm)
+                self._channels[subject, publishing] = channel
+            return channel
+
+    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[Received]:
+        if dead:
+            batch = await self._get_dead(limit)
+            if not batch and wait_s:
+                await asyncio.sleep(wait_s)
+                batch = await self._get_dead(limit)
+            return batch
+        if self._unrejected and time.monotonic() >= self._reject_at:
+            held, self._unrejected = self._unrejected, []
+            await self.reject(held)
+        channel = await self._channel(self._settings.queue)
+        deliveries = await channel.consume(self._settings.queue, min(limit, _MAX_PREFETCH), wait_s)
+        return [self._received(delivery, dead=False) for delivery in deliveries]
+
+    async def _get_dead(self, limit: int) -> list[Received]:
+        """Fetch without prefetching, because a quorum queue drops a message that is put back too often."""
+        queue = self._settings.dead_queue
+        channel = await self._channel(queue)
+        batch: list[Received] = []
+        size = 0
+        while len(batch) < limit and size < BATCH_BYTES and (delivery := await channel.call("basic_get", queue)):
+            batch.append(self._received(delivery, dead=True))
+            size += len(batch[-1].message.body)
+        return batch
+
+    def _received(self, delivery: tuple[Any, ...], *, dead: bool) -> Received:
+        channel, method, raw, body = delivery
+        headers = _from_amqp(raw.headers or {})
+        properties = {name: value for name in _PROPERTIES if (value := getattr(raw, name)) is not None}
+        message = Message(body, headers, None, properties, _origin(headers, self._settings.queue) if dead else None)
+        message_id = raw.message_id.hex() if isinstance(raw.message_id, bytes) else raw.message_id
+        return Received(message, message_id, method.redelivered, (channel, method.delivery_tag))
+
+    async def ack(self, batch: Sequence[Received]) -> None:
+        for item in batch:
+            channel, tag = item.receipt
+            with contextlib.suppress(AMQPError):
+                channel.basic_ack(tag)
+
+    async def reject(self, batch: Sequence[Received]) -> None:
+        """Publish to the dead-letter queue, then ack. ``basic.reject`` drops the message if the queue has no DLX."""
+        if not (batch := [item for item in batch if item.receipt[0].is_open]):
+            return
+        death = {"x-first-death-queue": self._settings.queue, "x-first-death-reason": "rejected"}
+        copies = [(self._settings.dead_queue, item.message.body, _properties(item.message, death)) for item in batch]
+        for item, outcome in zip(batch, await self._send("", copies), strict=True):
+            if outcome == DELIVERED:
+                await self.ack([item])
+            else:
+                self._unrejected.append(item)
+        self._reject_at = time.monotonic() + _REJECT_AGAIN_S
+
+    async def depth(self) -> Depth:
+        return Depth(await self._count(self._settings.queue), await self._count(self._settings.dead))
+
+    async def _count(self, queue: str | None) -> int | None:
+        async with self._connection.temporary(queue or "") as channel:
+            if not queue:
+                return None
+            (frame,) = await channel.call("queue_declare", queue, passive=True)
+            return int(frame.method.message_count)
+
+    async def retry_window_s(self) -> float | None:
+        return None
+
+    async def setup(self) -> list[str]:
+        queue, dead, exchange = self._settings.queue, self._settings.dead, self._settings.exchange
+        path = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead} if dead else {}
+        created = [
+            *await self._create("queue", dead),
+            *await self._create("queue", queue, arguments=path),
+            *await self._create("exchange", exchange, exchange_type="topic"),
+        ]
+        if queue and exchange:
+            async with self._connection.temporary(exchange) as channel:
+                await channel.call("queue_bind", queue, exchange, self._settings.routing_key)
+        return created
+
+    async def _create(self, kind: str, name: str | None, **options: Any) -> list[str]:
+        if not name:
+            return []
+        with contextlib.suppress(QueueMissing):
+            async with self._connection.temporary(name) as channel:
+                await channel.call(f"{kind}_declare", name, passive=True)
+                return []
+        async with self._connection.temporary(name) as channel:
+            await channel.call(f"{kind}_declare", name, durable=True, **options)
+        return [f"{kind} {name}"]
+
+    async def close(self) -> None:
+        await self._connection.close()
+
+
+def _origin(headers: Mapping[str, Any], default: str) -> dict[str, Any]:
+    """Find the queue and routing key of a message's first death. ``x-death`` lists the latest death first."""
+    listed = headers.get("x-death")
+    deaths = [death for death in reversed(listed) if isinstance(death, dict)] if isinstance(listed, list) else []
+    queue = str(headers.get("x-first-death-queue") or (deaths and deaths[0].get("queue")) or default)
+    keys = next((death.get("routing-keys") for death in deaths if death.get("queue") == queue), None)
+    return {"queue": queue, "routing_key": keys[0] if keys and isinstance(keys, list) else queue}
+
+
+def _properties(message: Message, added: Mapping[str, str]) -> dict[str, Any]:
+    headers = {name: _to_amqp(value) for name, value in message.headers.items() if name not in _UNSENT_HEADERS}
+    kept = {name: value for name, value in message.properties.items() if name not in _UNSENT_PROPERTIES}
+    return {**kept, "headers": {**headers, **added}}
+
+
+def _from_amqp(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {name: _from_amqp(item) for name, item in value.items()}
+    if isinstance(value, list):
+        return [_from_amqp(item) for item in value]
+    return Typed("long", int(value)) if isinstance(value, LongLong) else value
+
+
+def _to_amqp(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {name: _to_amqp(item) for name, item in value.items()}
+    if isinstance(value, list):
+        return [_to_amqp(item) for item in value]
+    return LongLong(value.value) if isinstance(value, Typed) and isinstance(value.value, int) else value

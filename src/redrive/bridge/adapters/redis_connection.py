@@ -1,0 +1,62 @@
+"""The Redis client shared by the stream and BullMQ adapters."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterator
+from typing import Any
+from urllib.parse import urlsplit
+
+from redis import exceptions
+from redis.asyncio import Redis
+from redis.asyncio.retry import Retry
+from redis.backoff import NoBackoff
+
+from redrive.bridge.adapters.failures import Failures
+from redrive.bridge.broker import BrokerError
+from redrive.bridge.settings import QueueSettings
+from redrive.domain.outcome import Category
+from redrive.errors import ConfigError
+
+
+def create_client(settings: QueueSettings, **options: Any) -> Any:
+    """Return an unconnected client that never retries, because hidden retries would hide duplicates."""
+    url = settings.resolve_url()
+    parts = urlsplit(url)
+    if not re.fullmatch("[0-9]*", parts.path.strip("/")):  # the client would silently use database 0
+        raise ConfigError(f"queues.{settings.name}: the path of url must be a database number", param="queues")
+    if parts.scheme == "rediss":
+        options.update(ssl_check_hostname=True, ssl_ca_certs=settings.ca_file)
+        options.update(ssl_certfile=settings.cert_file, ssl_keyfile=settings.key_file)
+    options.update(socket_timeout=settings.timeout, socket_connect_timeout=settings.timeout)
+    try:
+        client: Any = Redis.from_url(url, retry=Retry(NoBackoff(), 0), protocol=2, **options)
+        client.connection_pool.make_connection()  # validates the options without connecting
+    except (TypeError, ValueError, exceptions.RedisError):
+        raise ConfigError(f"queues.{settings.name}: url has an invalid query option", param="queues") from None
+    return client
+
+
+def translate(failures: Failures, error: Exception) -> BrokerError:
+    """Convert a client exception, keeping only its class or Redis's error code."""
+    code = type(error).__name__
+    if isinstance(error, exceptions.AuthenticationError | exceptions.NoPermissionError):
+        return failures.error(Category.CREDENTIAL_REFUSED, code)
+    if isinstance(error, exceptions.ResponseError):
+        known = re.search("WRONGTYPE|NOGROUP|MISCONF|NOREPLICAS", str(error))
+        return failures.error(Category.REJECTED, known[0] if known else code)
+    if isinstance(error, exceptions.TimeoutError):
+        return failures.error(Category.TIMEOUT_SENT, code)
+    if " connecting to " in str(error):
+        return failures.error(Category.TLS if "SSL" in str(error) else Category.CONNECT, code)
+    return failures.error(Category.CONNECTION_LOST, code)
+
+
+@contextlib.contextmanager
+def translated(failures: Failures) -> Iterator[None]:
+    """Raise client exceptions as :class:`BrokerError`."""
+    try:
+        yield
+    except (exceptions.RedisError, OSError) as error:
+        raise translate(failures, error) from None

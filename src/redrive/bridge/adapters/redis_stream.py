@@ -1,0 +1,145 @@
+"""Redis and Valkey streams, read through a consumer group."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import secrets
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from redis.exceptions import RedisError, ResponseError
+
+from redrive.bridge.adapters.failures import Failures
+from redrive.bridge.adapters.redis_connection import create_client, translate, translated
+from redrive.bridge.broker import BrokerError, Depth, Outgoing, Received
+from redrive.bridge.limits import STREAM_BODY
+from redrive.bridge.message import ID_HEADER, Message
+from redrive.bridge.settings import QueueSettings
+from redrive.domain.outcome import DELIVERED, Outcome
+
+
+class Adapter:
+    """Implements :class:`~redrive.bridge.broker.Broker`. Entries are never deleted, as other groups may need them."""
+
+    def __init__(self, settings: QueueSettings) -> None:
+        self._settings = settings
+        self._failures = Failures(settings.name)
+        self._client = create_client(settings)
+        self._consumer = f"redrive-{secrets.token_hex(8)}"
+        self._reclaim_from: dict[str, bytes] = {}
+
+    async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
+        entries = [{**item.message.headers, STREAM_BODY: item.message.body, ID_HEADER: item.id} for item in batch]
+        return await self._add(self._settings.queue, entries)
+
+    async def _add(self, stream: str, entries: Sequence[Mapping[Any, Any]]) -> list[Outcome]:
+        written = False
+        try:
+            with translated(self._failures):
+                await self._client.ping()  # a dead connection fails here, where the outcome is still certain
+                pipeline = self._client.pipeline(transaction=False)
+                for entry in entries:
+                    fields = {name: value if isinstance(value, bytes) else str(value) for name, value in entry.items()}
+                    pipeline.xadd(stream, fields)
+                written = True
+                replies = await pipeline.execute(raise_on_error=False)
+        except BrokerError as error:
+            return [self._failures.outcome(error, written=written)] * len(entries)
+        return [
+            self._failures.outcome(translate(self._failures, reply)) if isinstance(reply, Exception) else DELIVERED
+            for reply in replies
+        ]
+
+    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[Received]:
+        stream = self._settings.dead_queue if dead else self._settings.queue
+        with translated(self._failures):
+            try:
+                return await self._read(stream, limit, wait_s)
+            except ResponseError as error:
+                if "NOGROUP" not in str(error):
+                    raise
+            await self._create_group(stream)
+            return await self._read(stream, limit, wait_s)
+
+    async def _read(self, stream: str, limit: int, wait_s: float) -> list[Received]:
+        """Take over entries that a consumer left unacknowledged, or else read new ones."""
+        settings, start = self._settings, self._reclaim_from.get(stream, b"0-0")
+        self._reclaim_from[stream], abandoned, *_ = await self._client.xautoclaim(
+            stream, settings.group, self._consumer, int(settings.reclaim * 1000), start, limit
+        )
+        if batch := [_received(stream, entry_id, fields, True) for entry_id, fields in abandoned if fields]:
+            return batch
+        block_ms = int(min(wait_s, settings.timeout / 2) * 1000) or None  # 0 would block forever
+        reply = await self._client.xreadgroup(settings.group, self._consumer, {stream: ">"}, limit, block_ms)
+        return [_received(stream, entry_id, fields, False) for _, entries in reply for entry_id, fields in entries]
+
+    async def ack(self, batch: Sequence[Received]) -> None:
+        try:
+            with translated(self._failures):
+                for stream in {item.receipt[0] for item in batch}:
+                    ids = [item.id for item in batch if item.receipt[0] == stream]
+                    await self._client.xack(stream, self._settings.group, *ids)
+        except BrokerError as error:
+            self._failures.log(error)
+
+    async def reject(self, batch: Sequence[Received]) -> None:
+        if batch:
+            outcomes = await self._add(self._settings.dead_queue, [item.receipt[1] for item in batch])
+            await self.ack([item for item, outcome in zip(batch, outcomes, strict=True) if outcome == DELIVERED])
+
+    async def depth(self) -> Depth:
+        """Count the entries unread by our group, or by the slowest one. Without a known lag, count all entries."""
+        settings = self._settings
+        with translated(self._failures):
+            length = await self._client.xlen(settings.queue)
+            groups = await self._client.xinfo_groups(settings.queue) if length else []
+            dead = await self._client.xlen(settings.dead) if settings.dead else None
+        if settings.consume:
+            groups = [group for group in groups if group["name"] == settings.group.encode()]
+        lags = [length if group.get("lag") is None else group["lag"] for group in groups]
+        return Depth(min(max(lags, default=length), length), dead)
+
+    async def retry_window_s(self) -> float | None:
+        return None
+
+    async def setup(self) -> list[str]:
+        settings = self._settings
+        with translated(self._failures):
+            await self._client.ping()
+            if settings.consume and await self._create_group(settings.queue):
+                return [f"consumer group {settings.group} on stream {settings.queue}"]
+        return []
+
+    async def _create_group(self, stream: str) -> bool:
+        try:
+            await self._client.xgroup_create(stream, self._settings.group, "0", mkstream=True)
+        except ResponseError as error:
+            if "BUSYGROUP" not in str(error):
+                raise
+            return False
+        return True
+
+    async def close(self) -> None:
+        # The consumer stays in its group: deleting it would discard entries from a read that is still in flight.
+        with contextlib.suppress(RedisError, OSError):
+            await self._client.aclose()
+
+
+def _received(stream: str, entry_id: bytes, fields: dict[bytes, bytes], redelivered: bool) -> Received:
+    """Convert an entry. Without a ``body`` field, the body is all fields as JSON, or empty if any is binary."""
+    body = fields.get(STREAM_BODY.encode())
+    headers = {_text(name): _text(value) for name, value in fields.items() if name != STREAM_BODY.encode()}
+    if body is None:
+        try:
+            body = json.dumps(headers, ensure_ascii=False).encode()
+        except TypeError:
+            body = b""
+    return Received(Message(body, headers), entry_id.decode(), redelivered, (stream, fields))
+
+
+def _text(value: bytes) -> Any:
+    try:
+        return value.decode()
+    except UnicodeDecodeError:
+        return value

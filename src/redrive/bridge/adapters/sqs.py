@@ -1,0 +1,274 @@
+"""Amazon SQS standard and FIFO queues. boto3 runs in threads and finds credentials through its standard chain."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import math
+import re
+import threading
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, NamedTuple
+from urllib.parse import urlsplit
+
+import boto3
+from botocore import exceptions
+from botocore.config import Config
+
+from redrive.bridge.adapters.failures import INVALID, Failures
+from redrive.bridge.broker import BATCH_BYTES, BrokerError, Depth, Outgoing, QueueMissing, Received
+from redrive.bridge.limits import SQS_ATTRIBUTES, SQS_BYTES, max_bytes, sqs_attribute, sqs_size
+from redrive.bridge.message import ID_HEADER, Message, Typed
+from redrive.bridge.settings import QueueSettings
+from redrive.domain.outcome import DELIVERED, Category, Outcome
+from redrive.process.threads import DaemonExecutor
+
+_BATCH: Final = 10
+_THREADS: Final = 10
+_MAX_WAIT_S: Final = 20
+_MAX_RECEIVES: Final = 5
+_DEAD_RETENTION_S: Final = 14 * 86_400
+_REGION: Final = re.compile(r"(?:^|\.)sqs(?:-fips)?\.([a-z]{2,4}(?:-[a-z]+)+-\d+)\.")
+_INVALID: Final = re.compile("InvalidMessageContents|InvalidParameterValue|MissingParameter|BatchRequestTooLong")
+_REFUSED: Final = re.compile("AccessDenied|Token|Signature|Credential|InvalidSecurity|UnrecognizedClient|SSO")
+
+
+class _Entry(NamedTuple):
+    fields: dict[str, Any]
+    size: int
+
+
+class Adapter:
+    """Implements :class:`~redrive.bridge.broker.Broker`."""
+
+    def __init__(self, settings: QueueSettings) -> None:
+        self._settings = settings
+        self._failures = Failures(settings.name)
+        self._address = urlsplit(settings.resolve_url())
+        self._threads = DaemonExecutor(_THREADS, "redrive-sqs")
+        self._creating = threading.Lock()
+        self._session: Any = None
+        self._clients: dict[bool, Any] = {}
+        self._urls: dict[str, str] = {}
+
+    async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
+        entries = []
+        for message, delivery_id, generation in batch:
+            headers = {**message.headers, ID_HEADER: delivery_id}
+            if len(headers) > SQS_ATTRIBUTES or sqs_size(message.body, headers) > max_bytes(self._settings):
+                del headers[ID_HEADER]
+            entries.append(self._entry(Message(message.body, headers, message.group), f"{delivery_id}-{generation}"))
+        return await self._send(self._settings.queue, entries)
+
+    def _entry(self, message: Message, deduplication_id: str) -> _Entry:
+        attributes = {}
+        for name, header in message.headers.items():
+            kind, value = sqs_attribute(header)
+            attributes[name] = {"DataType": kind, "BinaryValue" if isinstance(value, bytes) else "StringValue": value}
+        fields: dict[str, Any] = {"MessageBody": message.body.decode(), "MessageAttributes": attributes}
+        if self._settings.is_fifo:
+            fields["MessageDeduplicationId"] = fields["MessageGroupId"] = deduplication_id
+        if message.group is not None:
+            fields["MessageGroupId"] = message.group
+        return _Entry(fields, sqs_size(message.body, message.headers))
+
+    async def _send(self, queue: str, entries: Sequence[_Entry]) -> list[Outcome]:
+        try:
+            url = await self._url(queue)
+        except BrokerError as error:
+            return [self._failures.outcome(error)] * len(entries)
+        results = await asyncio.gather(*(self._send_batch(url, batch) for batch in _batches(entries)))
+        return [outcome for outcomes in results for outcome in outcomes]
+
+    async def _send_batch(self, url: str, batch: Sequence[_Entry]) -> list[Outcome]:
+        entries = [{"Id": str(index), **entry.fields} for index, entry in enumerate(batch)]
+        try:
+            response = await self._call("send_message_batch", QueueUrl=url, Entries=entries)
+        except BrokerError as error:
+            if error.category is Category.PAYLOAD_INVALID and len(batch) > 1:
+                # SQS refused the whole request, so send the messages separately to find the invalid one.
+                return [(await self._send_batch(url, [entry]))[0] for entry in batch]
+            return [self._outcome(error)] * len(batch)
+        outcomes = {item["Id"]: DELIVERED for item in response.get("Successful", ())}
+        for item in response.get("Failed", ()):
+            outcomes[item["Id"]] = self._outcome(self._refusal(item["Code"], 400 if item["SenderFault"] else 500, url))
+        return [outcomes.get(entry["Id"]) or self._outcome(self._refusal("NoResult", 500, url)) for entry in entries]
+
+    def _outcome(self, error: BrokerError) -> Outcome:
+        outcome = self._failures.outcome(error, written=True)
+        return INVALID if error.category is Category.PAYLOAD_INVALID else outcome
+
+    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[Received]:
+        url = await self._url(self._settings.dead_queue if dead else self._settings.queue)
+        batch: dict[str, Received] = {}
+        # Only a long poll asks every SQS server, so only its empty response means that the queue is empty.
+        wait = min(max(math.ceil(wait_s), 1), _MAX_WAIT_S)
+        while len(batch) < limit and sum(len(item.message.body) for item in batch.values()) < BATCH_BYTES:
+            before = len(batch)
+            try:
+                response = await self._call(
+                    "receive_message",
+                    QueueUrl=url,
+                    MaxNumberOfMessages=min(_BATCH, limit - before),
+                    WaitTimeSeconds=0 if batch else wait,
+                    MessageAttributeNames=["All"],
+                    MessageSystemAttributeNames=["All"],
+                )
+            except BrokerError:
+                if batch:
+                    break
+                raise
+            batch.update((raw["MessageId"], self._received(raw, url, dead)) for raw in response.get("Messages", ()))
+            if len(batch) < before + _BATCH:
+                break
+        return list(batch.values())
+
+    def _received(self, raw: dict[str, Any], url: str, dead: bool) -> Received:
+        system, headers = raw.get("Attributes", {}), {}
+        for name, attribute in raw.get("MessageAttributes", {}).items():
+            kind = attribute["DataType"]
+            value = attribute["BinaryValue" if kind.startswith("Binary") else "StringValue"]
+            headers[name] = value if kind in ("String", "Binary") else Typed(kind, value)
+        origin = {"queue": system.get("DeadLetterQueueSourceArn", self._settings.queue).rpartition(":")[2]}
+        message = Message(raw["Body"].encode(), headers, system.get("MessageGroupId"), origin=origin if dead else None)
+        redelivered = int(system.get("ApproximateReceiveCount", 1)) > 1
+        return Received(message, raw["MessageId"], redelivered, (url, raw["ReceiptHandle"]), system)
+
+    async def ack(self, batch: Sequence[Received]) -> None:
+        for url in {item.receipt[0] for item in batch}:
+            handles = [_Entry({"ReceiptHandle": item.receipt[1]}, 0) for item in batch if item.receipt[0] == url]
+            await asyncio.gather(*(self._delete(url, part) for part in _batches(handles)))
+
+    async def _delete(self, url: str, batch: Sequence[_Entry]) -> None:
+        entries = [{"Id": str(index), **entry.fields} for index, entry in enumerate(batch)]
+        try:
+            response = await self._call("delete_message_batch", QueueUrl=url, Entries=entries)
+        except BrokerError as error:
+            self._failures.log(error)
+        else:
+            for item in response.get("Failed", ()):
+                self._failures.log(self._refusal(item["Code"], 400, url))
+
+    async def reject(self, batch: Sequence[Received]) -> None:
+        if batch:
+            copies = [self._entry(item.message, str(item.id)) for item in batch]
+            outcomes = await self._send(self._settings.dead_queue, copies)
+            await self.ack([item for item, outcome in zip(batch, outcomes, strict=True) if outcome == DELIVERED])
+
+    async def depth(self) -> Depth:
+        async def count(queue: str | None) -> int | None:
+            return int((await self._attributes(queue))["ApproximateNumberOfMessages"]) if queue else None
+
+        return Depth(await count(self._settings.queue), await count(self._settings.dead))
+
+    async def retry_window_s(self) -> float | None:
+        attributes = await self._attributes(self._settings.queue)
+        if not (policy := attributes.get("RedrivePolicy")):
+            return None
+        return float(attributes["VisibilityTimeout"]) * (int(json.loads(policy)["maxReceiveCount"]) + 1)
+
+    async def setup(self) -> list[str]:
+        queue, dead = self._settings.queue, self._settings.dead
+        if dead is None:
+            return await self._create(queue)
+        created = await self._create(dead, MessageRetentionPeriod=str(_DEAD_RETENTION_S))
+        policy = {"deadLetterTargetArn": (await self._attributes(dead))["QueueArn"], "maxReceiveCount": _MAX_RECEIVES}
+        return created + await self._create(queue, RedrivePolicy=json.dumps(policy))
+
+    async def _create(self, queue: str, **attributes: str) -> list[str]:
+        try:
+            await self._attributes(queue)
+        except QueueMissing:
+            fifo = {"FifoQueue": "true"} if self._settings.is_fifo else {}
+            response = await self._call("create_queue", QueueName=queue, Attributes=attributes | fifo)
+            self._urls[queue] = response["QueueUrl"]
+            return [f"queue {queue}"]
+        return []
+
+    async def close(self) -> None:
+        self._threads.shutdown(wait=False)
+        self._threads = DaemonExecutor(_THREADS, "redrive-sqs")
+        while self._clients:
+            self._clients.popitem()[1].close()
+
+    async def _attributes(self, queue: str) -> Any:
+        response = await self._call("get_queue_attributes", QueueUrl=await self._url(queue), AttributeNames=["All"])
+        return response["Attributes"]
+
+    async def _url(self, queue: str) -> str:
+        if queue not in self._urls:
+            account = self._address.path.strip("/").partition("/")[0]
+            owner = {"QueueOwnerAWSAccountId": account} if account else {}
+            self._urls[queue] = (await self._call("get_queue_url", QueueName=queue, **owner))["QueueUrl"]
+        return self._urls[queue]
+
+    async def _call(self, operation: str, **arguments: Any) -> Any:
+        def call() -> Any:
+            return getattr(self._client(polling=operation == "receive_message"), operation)(**arguments)
+
+        try:
+            return await asyncio.get_running_loop().run_in_executor(self._threads, call)
+        except BrokerError:
+            raise
+        except exceptions.ClientError as error:
+            code, status = error.response["Error"].get("Code"), error.response["ResponseMetadata"]["HTTPStatusCode"]
+            raise self._refusal(str(code), status, arguments.get("QueueName") or arguments["QueueUrl"]) from None
+        except Exception as error:  # credential providers and response parsers have no common base class
+            raise self._failures.error(_category(error), type(error).__name__) from None
+
+    def _client(self, *, polling: bool) -> Any:
+        settings, address = self._settings, self._address
+        with self._creating:
+            if polling not in self._clients:
+                in_url = _REGION.search(address.netloc)
+                session = self._session or boto3.Session(region_name=settings.region or (in_url and in_url[1]))
+                if not session.region_name:
+                    hint = "set region in the queue's table, or AWS_DEFAULT_REGION"
+                    raise BrokerError(f"queue {settings.name}: no AWS region is configured", hint=hint)
+                if session.get_credentials() is None:  # a client created now would never look for them again
+                    raise exceptions.NoCredentialsError
+                config = Config(
+                    retries={"total_max_attempts": 1},  # hidden retries would hide duplicates
+                    connect_timeout=settings.timeout,
+                    read_timeout=settings.timeout + (_MAX_WAIT_S if polling else 0),
+                    max_pool_connections=_THREADS,
+                )
+                url = f"{address.scheme}://{address.netloc}" if address.netloc else None
+                self._clients[polling] = session.client("sqs", endpoint_url=url, verify=settings.ca_file, config=config)
+                self._session = session
+            return self._clients[polling]
+
+    def _refusal(self, code: str, status: int, queue: str) -> BrokerError:
+        name = self._settings.name
+        if code.endswith(("NonExistentQueue", "QueueDoesNotExist")):
+            return QueueMissing(f"queue {name}: {queue.rpartition('/')[2]} does not exist on SQS", name)
+        if _INVALID.search(code):
+            return BrokerError(f"queue {name}: SQS refused an invalid request ({code})", Category.PAYLOAD_INVALID)
+        if "Throttl" in code or status == 429:
+            return self._failures.error(Category.HTTP_429, code)
+        if _REFUSED.search(code) or status in (401, 403):
+            return self._failures.error(Category.CREDENTIAL_REFUSED, code)
+        return self._failures.error(Category.HTTP_5XX if status >= 500 else Category.REJECTED, code)
+
+
+def _category(error: Exception) -> Category:
+    if isinstance(error, exceptions.SSLError):  # also raised while reading a response
+        handshake = re.search("CERTIFICATE|WRONG_VERSION|HANDSHAKE|hostname", str(error))
+        return Category.TLS if handshake else Category.CONNECTION_LOST
+    if isinstance(error, exceptions.ConnectionError):
+        return Category.CONNECT
+    if isinstance(error, exceptions.ProfileNotFound) or _REFUSED.search(type(error).__name__):
+        return Category.CREDENTIAL_REFUSED
+    return Category.TIMEOUT_SENT if isinstance(error, exceptions.ReadTimeoutError) else Category.CONNECTION_LOST
+
+
+def _batches(entries: Sequence[_Entry]) -> Iterator[list[_Entry]]:
+    """Split entries into requests within SQS's limits on count and total size."""
+    batch: list[_Entry] = []
+    for entry in entries:
+        if batch and (len(batch) == _BATCH or sum(item.size for item in batch) + entry.size > SQS_BYTES):
+            yield batch
+            batch = []
+        batch.append(entry)
+    if batch:
+        yield batch

@@ -1,0 +1,116 @@
+"""The built-in ``queue.NAME`` handlers, which publish concurrent attempts in batches."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncIterator, Iterable
+from typing import Final, NamedTuple
+
+from redrive.bridge.adapters import open_broker
+from redrive.bridge.adapters.failures import INVALID
+from redrive.bridge.broker import Outgoing
+from redrive.bridge.limits import check_message
+from redrive.bridge.message import decode
+from redrive.bridge.settings import QueueSettings
+from redrive.domain.delivery import Lease
+from redrive.domain.envelope import CURRENT, Decoders, Undecodable
+from redrive.domain.identity import to_text
+from redrive.domain.outcome import CONFIRM_FAILED, Category, Outcome, OutcomeKind
+from redrive.domain.policy import OnUnknown
+from redrive.domain.ports import LeaseGuard, Withdrawn
+from redrive.errors import InvalidInput
+
+_log = logging.getLogger("redrive.bridge")
+SENDERS: Final = 4
+"""Maximum number of batches in flight per queue."""
+SQS_LINGER_S: Final = 0.02
+"""Time to collect a batch for SQS, which bills per request."""
+
+
+class _Attempt(NamedTuple):
+    outgoing: Outgoing
+    guard: LeaseGuard
+    outcome: asyncio.Future[Outcome | None]
+
+
+class Outbox:
+    """One worker's publisher for one queue. Implements :class:`~redrive.domain.ports.Handler`."""
+
+    envelope_versions = frozenset({CURRENT})
+
+    def __init__(self, settings: QueueSettings) -> None:
+        self.name = settings.handler
+        self._settings = settings
+        self._broker = open_broker(settings)
+        self._waiting: list[_Attempt] = []
+        self._senders: set[asyncio.Task[None]] = set()
+        self._capacity = asyncio.Semaphore(SENDERS)
+
+    async def execute(self, lease: Lease, guard: LeaseGuard) -> Outcome | None:
+        delivery_id = to_text("dlv", lease.delivery_id)
+        decoders = Decoders({CURRENT: lambda payload: decode(payload, lease.content_type)})
+        try:
+            message = decoders.decode(lease.envelope_version, lease.content_type, lease.payload, lease.payload_hash)
+            if message.origin is None:
+                check_message(self._settings, message)  # SQL producers do not know the broker's limits
+        except (Undecodable, InvalidInput) as error:
+            _log.error("%s: %s", delivery_id, error)
+            return INVALID if isinstance(error, InvalidInput) else Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
+        if message.origin is not None and message.origin.get("queue") != self._settings.queue:
+            _log.error("%s: not published, because it did not come from queue %s", delivery_id, self._settings.queue)
+            return Outcome(OutcomeKind.PERMANENT, Category.POLICY)
+        if guard.on_unknown is OnUnknown.CONFIRM:
+            return CONFIRM_FAILED  # a broker cannot tell whether it received an earlier attempt
+        if not self._waiting:
+            sender = asyncio.create_task(self._send_waiting())
+            self._senders.add(sender)
+            sender.add_done_callback(self._senders.discard)
+        outcome: asyncio.Future[Outcome | None] = asyncio.get_running_loop().create_future()
+        self._waiting.append(_Attempt(Outgoing(message, delivery_id, lease.generation), guard, outcome))
+        return await outcome
+
+    async def _send_waiting(self) -> None:
+        if self._settings.kind == "sqs":
+            await asyncio.sleep(SQS_LINGER_S)
+        async with self._capacity:
+            batch, self._waiting = list(filter(_start, self._waiting)), []
+            try:
+                outcomes = await self._broker.publish([attempt.outgoing for attempt in batch]) if batch else []
+            except Exception as error:  # its text could contain a credential or a message body
+                _log.error("queue %s: publishing raised %s", self._settings.name, type(error).__name__)
+                failure = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_ERROR, error=type(error).__name__)
+                outcomes = [failure] * len(batch)
+        for attempt, outcome in zip(batch, outcomes, strict=True):
+            if not attempt.outcome.done():
+                attempt.outcome.set_result(outcome)
+
+    async def close(self) -> None:
+        """Abandon unfinished batches and disconnect."""
+        for sender in self._senders:
+            sender.cancel()
+        await asyncio.gather(*self._senders, return_exceptions=True)
+        await self._broker.close()
+
+
+def _start(attempt: _Attempt) -> bool:
+    """Start an attempt, unless it was cancelled or lost its lease while waiting for its batch."""
+    if attempt.outcome.done():
+        return False
+    with contextlib.suppress(Withdrawn):
+        if attempt.guard.holds():
+            attempt.guard.start()
+            return True
+    attempt.outcome.set_result(None)
+    return False
+
+
+@contextlib.asynccontextmanager
+async def open_outboxes(queues: Iterable[QueueSettings]) -> AsyncIterator[dict[str, Outbox]]:
+    """Create a worker's queue handlers, by handler name. Raises :class:`ConfigError` for an unusable queue."""
+    outboxes = {settings.handler: Outbox(settings) for settings in queues}
+    try:
+        yield outboxes
+    finally:
+        await asyncio.gather(*(outbox.close() for outbox in outboxes.values()))

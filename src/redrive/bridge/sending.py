@@ -1,0 +1,53 @@
+"""Conversion of outgoing messages to deliveries."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Any
+
+from redrive.bridge.limits import check_message
+from redrive.bridge.message import CONTENT_TYPE, Message, decode, encode
+from redrive.bridge.settings import QueueSettings
+from redrive.domain.delivery import NewDelivery
+from redrive.domain.envelope import payload_hash
+from redrive.domain.payload import canonical_json
+from redrive.errors import InvalidInput, PayloadInvalid, PayloadTooLarge
+
+
+def build_message(body: Any, headers: Mapping[str, Any] | None, group: str | None) -> Message:
+    """Build a message from bytes, text, or any other value as JSON."""
+    if headers is not None and not isinstance(headers, Mapping):
+        raise PayloadInvalid(f"headers must be a mapping, not {type(headers).__name__}", param="headers")
+    if isinstance(body, str):
+        try:
+            body = body.encode()
+        except UnicodeEncodeError:
+            raise PayloadInvalid("the body contains a lone surrogate", param="body") from None
+    if isinstance(body, bytes | bytearray | memoryview):
+        return Message(bytes(body), headers or {}, group)
+    return Message(canonical_json(body), headers or {}, group, {"content_type": "application/json"})
+
+
+def admit_job(settings: QueueSettings, delivery: NewDelivery) -> NewDelivery:
+    """Check a job enqueued for ``queue.NAME``, and set its destination so that the queue's limits apply."""
+    if delivery.destination not in ("", settings.name):
+        raise InvalidInput(f"the destination of {settings.handler} is always {settings.name}", param="destination")
+    check_message(settings, Message(delivery.payload or b""))
+    return delivery._replace(destination=settings.name)
+
+
+def with_message(delivery: NewDelivery, message: Message, max_payload_bytes: int) -> NewDelivery:
+    """Store a message as a delivery's payload. A JSON body without metadata is stored as ``enqueue`` stores it."""
+    plain = message == decode(message.body, "application/json")
+    size = len(message.body) + (len(encode(replace(message, body=b""))) if message.headers else 0)
+    if size > max_payload_bytes:
+        raise PayloadTooLarge(
+            f"the message is {size} bytes, the limit is {max_payload_bytes}",
+            param="body",
+            hint="raise max_payload_bytes, or send a reference to the data",
+        )
+    content_type, payload = ("application/json", message.body) if plain else (CONTENT_TYPE, encode(message))
+    return delivery._replace(
+        payload=payload, content_type=content_type, payload_hash=payload_hash(content_type, payload)
+    )

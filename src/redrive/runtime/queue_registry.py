@@ -1,0 +1,137 @@
+"""An application's broker queues, and the transactional outbox that sends to them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from datetime import datetime, timedelta
+from functools import partial
+from types import MappingProxyType
+from typing import TYPE_CHECKING, Any
+
+from redrive.domain.identity import Key, Unique
+from redrive.domain.policy import Policy
+from redrive.errors import ConfigError, InvalidInput, UnknownHandler
+from redrive.ledger.base import Accept, Publish
+from redrive.producer.job_spec import JobSpec
+from redrive.producer.results import Job, jobs_of
+from redrive.runtime.registry import HandlerRegistry
+
+if TYPE_CHECKING:
+    from redrive.bridge.settings import QueueSettings
+    from redrive.domain.delivery import NewDelivery
+    from redrive.ledger.records import DeliveryView
+
+
+async def _publish(context: object, payload: object) -> None:
+    """Represent a queue among the handlers. Each worker substitutes an ``Outbox`` with its own connection."""
+    raise ConfigError("messages for a queue can only be published by a worker", param="queues")
+
+
+class QueueRegistry(HandlerRegistry):
+    """A handler registry with a built-in ``queue.NAME`` handler for each configured queue."""
+
+    queues: Mapping[str, QueueSettings] = MappingProxyType({})
+    """The configured queues, by name."""
+
+    def add_queues(self, queues: Mapping[str, Any]) -> None:
+        """Configure queues, replacing any with the same name. Running workers are not affected.
+
+        Args:
+            queues: Each queue's options by name, as in the ``[queues]`` table of ``redrive.toml``.
+        """
+        from redrive.bridge.sending import admit_job
+        from redrive.bridge.settings import parse_queues
+
+        for name, settings in parse_queues(queues).items():
+            if name in self.queues:
+                del self._handlers[settings.handler]
+            self.handler(settings.handler, policy=settings.policy)(_publish)
+            self._handlers[settings.handler].admit = partial(admit_job, settings)
+            self.queues = MappingProxyType({**self.queues, name: settings})
+
+    def send(
+        self,
+        queue: str,
+        body: Any,
+        *,
+        key: Key | Unique,
+        headers: Mapping[str, Any] | None = None,
+        group: str | None = None,
+        tenant: str = "default",
+        scope: str | None = None,
+        delay: float | timedelta | str | None = None,
+        at: datetime | None = None,
+        priority: int = 2,
+        policy: Policy | None = None,
+        connection: Any = None,
+    ) -> Job:
+        """Store a message for a worker to publish. This call never contacts the broker.
+
+        Sending is idempotent: the same key and message return the existing delivery. Order is not guaranteed.
+
+        Args:
+            queue: Name of a configured queue.
+            body: Bytes and strings are sent unchanged; other values are encoded as JSON.
+            key: Idempotency key, unique per queue and tenant. Pass ``UNIQUE`` to skip deduplication.
+            headers: AMQP headers, SQS message attributes, further stream fields, or a BullMQ job's name and options.
+            group: SQS message group ID. On a FIFO queue, each message has its own group by default.
+            tenant: Tenant that owns the message, used for fair scheduling, limits and access control.
+            scope: Label for filtering deliveries within the tenant.
+            delay: Time until the message is published: seconds, a timedelta or a string such as ``"15m"``.
+            at: Timezone-aware time at which to publish. Cannot be combined with ``delay``.
+            priority: 0 (highest) to 3, among the messages waiting to be published to this queue.
+            policy: Retry policy for publishing. Defaults to the queue's.
+            connection: Your connection or session to the ledger's database. The write commits or rolls back with your
+                open transaction (the outbox pattern).
+
+        Returns:
+            The delivery ID, and whether this call created the delivery.
+
+        Raises:
+            Conflict: The key was already used with a different message.
+            TooMuchWaiting: A queue depth limit was reached.
+            UnknownHandler: The queue is not configured.
+            InvalidInput: An argument is invalid, or the message breaks one of the broker's limits.
+            LedgerError: The database cannot be used.
+        """
+        spec = JobSpec(queue, body, key, tenant, scope, "", delay, at, priority, policy)
+        order = self._message_order(spec, headers, group, connection)
+        return jobs_of(order.items, self._take(order, connection))[0]
+
+    async def send_async(self, queue: str, body: Any, *, connection: Any = None, **arguments: Any) -> Job:
+        """Send a message without blocking the event loop. Takes the same arguments as :meth:`send`."""
+        headers, group = arguments.pop("headers", None), arguments.pop("group", None)
+        order = self._message_order(JobSpec(queue, body, **arguments), headers, group, connection)
+        return jobs_of(order.items, await self._take_async(order, connection))[0]
+
+    def _message_order(
+        self, spec: JobSpec, headers: Mapping[str, Any] | None, group: str | None, connection: Any
+    ) -> Accept:
+        """Build the write for a message. ``spec`` has the queue's name as its handler and the body as its payload."""
+        from redrive.bridge.limits import check_message
+        from redrive.bridge.sending import build_message, with_message
+
+        if (settings := self.queues.get(spec.handler)) is None:
+            hint = f"add it to Redrive(queues=...); configured queues: {', '.join(sorted(self.queues)) or 'none'}"
+            raise UnknownHandler(f"this application has no queue {spec.handler!r}", param="queue", hint=hint)
+        order = self._job_order([replace(spec, handler=settings.handler, payload=None)], False, connection)
+
+        def prepare() -> NewDelivery:
+            message = build_message(spec.payload, headers, group)
+            check_message(settings, message)
+            return with_message(order.items[0], message, self.max_payload_bytes)
+
+        return replace(order, items=[self.rejections.count_error(prepare)])
+
+    def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> Accept | Publish:
+        """Build the write that corrects a dead letter, unless a JSON payload cannot represent its message."""
+        from redrive.bridge.message import CONTENT_TYPE
+
+        if view.event_type is None and view.content_type == CONTENT_TYPE:
+            raise InvalidInput(
+                f"{view.id} is a broker message whose headers, encoding or origin a corrected payload would lose",
+                param="payload",
+                hint="send a new message with app.send(), then discard this dead letter",
+            )
+        return super().correction(view, payload, policy)

@@ -1,0 +1,20 @@
+// Usage: node worker.js PACKAGE PORT QUEUE COUNT succeed|fail
+// Runs COUNT jobs with a real BullMQ worker, and prints each as a line of JSON.
+const [library, port, name, count, mode] = process.argv.slice(2);
+const { Queue, Worker } = require(library);
+const connection = { host: "127.0.0.1", port: Number(port) };
+
+async function run(job) {
+  console.log(JSON.stringify({ id: job.id, name: job.name, data: job.data, attempts: job.opts.attempts }));
+  if (mode === "fail") throw new Error("broken consumer");
+}
+
+async function main() {
+  await new Queue(name, { connection }).getJobCounts(); // opening the queue records BullMQ's version
+  let remaining = Number(count);
+  if (remaining === 0) process.exit(0);
+  const finished = () => --remaining === 0 && process.exit(0);
+  new Worker(name, run, { connection }).on("completed", finished).on("failed", finished);
+}
+
+main();
