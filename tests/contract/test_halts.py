@@ -415,7 +415,7 @@ def test_what_somebody_has_halted_does_not_go_out_by_an_old_answer(desk: Desk) -
     seen = plans.look(Selection())
     ann = plans.create(Selection(), reason="new secret", actor="ann", pacing=FAST, start=True)
     releases.halt(ann.id, reason="wrong secret")
-    with pytest.raises(Conflict, match="some of these are in another redrive by now"):
+    with pytest.raises(Conflict, match="another replay"):
         plans.create(Selection(), reason="new secret", actor="ben", pacing=FAST, seen=seen, start=True)
     releases.resume(ann.id, reason="right secret")
     assert stepped(desk, ann).released == 2
