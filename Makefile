@@ -55,7 +55,7 @@ bench-sweep: ## a cleanup sweep against a delete loop written by hand
 	@tools/setup --bench
 	@$(PY) benchmarks/sweep.py
 
-pictures: ## the console's pages as docs/operate.md shows them
+pictures: ## the console's pages as docs/console.md shows them
 	@tools/setup
 	@$(PY) -m tests.acceptance.console_pictures
 

@@ -1,6 +1,6 @@
-# Alerts on redrive's metrics, for Prometheus (rule_files). Each names what to run first, and the section of
-# docs/metrics.md that says what it means. Tests of them: alerts_test.yml, promtool test rules alerts_test.yml
-# The template "q" quotes a name for the shell: names are what users chose.
+# Prometheus alert rules for redrive. Each alert has a first command to run (action) and a runbook.
+# Add this file to rule_files, and test it with: promtool test rules alerts_test.yml
+# The template "q" shell-quotes names, which are user input.
 groups:
   - name: redrive
     rules:
@@ -9,11 +9,11 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: Work has been due for {{ $value | humanizeDuration }}, and no worker has taken it.
+          summary: Work has been due for {{ $value | humanizeDuration }}, and no worker has claimed it.
           action: redrive why
           runbook: docs/metrics.md#redriveoldestduetooold
 
-      # An hour back, since a destination with an open breaker is tried every ten minutes only.
+      # The window is an hour because an open circuit breaker may probe only every ten minutes.
       - alert: RedriveDestinationFailing
         expr: |
           sum by (handler, tenant, destination) (
@@ -25,7 +25,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: >-
-            {{ $value | humanizePercentage }} of the attempts of {{ $labels.handler }} {{ $labels.destination }} failed in
+            {{ $value | humanizePercentage }} of attempts for {{ $labels.handler }} {{ $labels.destination }} failed in
             the last hour.
           action: >-
             redrive why {{ define "q" }}'{{ reReplaceAll "'" "'\\''" . }}'{{- end }}
@@ -47,7 +47,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: >-
-            {{ $value | humanize }} attempts of {{ $labels.handler }} in the last hour, and less than a tenth of them
+            {{ $value | humanize }} attempts for {{ $labels.handler }} in the last hour, and fewer than 10%
             delivered anything new.
           action: redrive doctor
           runbook: docs/metrics.md#redriveattemptswithoutdeliveries
@@ -57,7 +57,7 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value | humanize }} deliveries died within the hour."
+          summary: "{{ $value | humanize }} deliveries were dead-lettered in the last hour."
           action: redrive dead count
           runbook: docs/metrics.md#redrivedeadlettersgrowing
 
@@ -76,7 +76,7 @@ groups:
         for: 1h
         labels: {severity: page}
         annotations:
-          summary: Nothing has started for an hour, since somebody paused everything.
+          summary: All work has been paused for an hour.
           action: redrive status
           runbook: docs/metrics.md#redriveeverythingpaused
 
@@ -85,7 +85,7 @@ groups:
         for: 15m
         labels: {severity: ticket}
         annotations:
-          summary: A redrive is halted, by somebody or because too much of it failed again.
+          summary: A replay was halted, manually or because too many deliveries failed again.
           action: redrive plan list
           runbook: docs/metrics.md#redrivereleasehalted
 
@@ -94,7 +94,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: Workers died, or lost the ledger, with {{ $value | humanize }} attempts in hand within 15 minutes.
+          summary: Workers crashed or lost the database during {{ $value | humanize }} attempts in the last 15 minutes.
           action: redrive worker list
           runbook: docs/metrics.md#redriveleasesexpiring
 
@@ -103,7 +103,7 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: A schedule was due {{ $value | humanizeDuration }} ago, and nothing was decided of it.
+          summary: A schedule was due {{ $value | humanizeDuration }} ago and has not been processed.
           action: redrive schedule list
           runbook: docs/metrics.md#redriveschedulerstalled
 
@@ -132,6 +132,6 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: Nobody answers for redrive, so that none of the other alerts can fire.
+          summary: Metrics from redrive are missing, so its other alerts cannot fire.
           action: redrive status
           runbook: docs/metrics.md#redrivemetricsabsent

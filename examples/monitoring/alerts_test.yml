@@ -2,7 +2,7 @@
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
-  - name: work that nobody takes
+  - name: unclaimed work
     interval: 1m
     input_series:
       - {series: redrive_oldest_due_age_seconds, values: "0+60x20"}
@@ -14,12 +14,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: Work has been due for 15m 0s, and no worker has taken it.
+              summary: Work has been due for 15m 0s, and no worker has claimed it.
               action: redrive why
               runbook: docs/metrics.md#redriveoldestduetooold
       - {alertname: RedriveMetricsAbsent, eval_time: 15m, exp_alerts: []}
 
-  - name: one destination is down, one is busy, one is well
+  - name: one destination is down, one is busy, one is healthy
     interval: 1m
     input_series:
       - series: redrive_attempts_total{handler="webhook", tenant="default", destination="down", outcome="retryable", category="connect"}
@@ -43,22 +43,22 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, handler: webhook, tenant: default, destination: down}
             exp_annotations:
-              summary: 100% of the attempts of webhook down failed in the last hour.
+              summary: 100% of attempts for webhook down failed in the last hour.
               action: redrive why --destination='down' --tenant='default'
               runbook: docs/metrics.md#redrivedestinationfailing
           - exp_labels: {severity: ticket, handler: webhook, destination: other}
             exp_annotations:
-              summary: 100% of the attempts of webhook other failed in the last hour.
+              summary: 100% of attempts for webhook other failed in the last hour.
               action: redrive why --handler='webhook'
               runbook: docs/metrics.md#redrivedestinationfailing
           - exp_labels: {severity: ticket, handler: webhook, tenant: o'neill, destination: x; rm $(HOME)}
             exp_annotations:
-              summary: 100% of the attempts of webhook x; rm $(HOME) failed in the last hour.
+              summary: 100% of attempts for webhook x; rm $(HOME) failed in the last hour.
               action: redrive why --destination='x; rm $(HOME)' --tenant='o'\''neill'
               runbook: docs/metrics.md#redrivedestinationfailing
           - exp_labels: {severity: ticket, handler: mail}
             exp_annotations:
-              summary: 100% of the attempts of mail  failed in the last hour.
+              summary: 100% of attempts for mail  failed in the last hour.
               action: redrive why --handler='mail'
               runbook: docs/metrics.md#redrivedestinationfailing
       - {alertname: RedriveAttemptsWithoutDeliveries, eval_time: 3h, exp_alerts: []}
@@ -82,16 +82,16 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, handler: mail}
             exp_annotations:
-              summary: 600 attempts of mail in the last hour, and less than a tenth of them delivered anything new.
+              summary: 600 attempts for mail in the last hour, and fewer than 10% delivered anything new.
               action: redrive doctor
               runbook: docs/metrics.md#redriveattemptswithoutdeliveries
           - exp_labels: {severity: page, handler: sync}
             exp_annotations:
-              summary: 1.26k attempts of sync in the last hour, and less than a tenth of them delivered anything new.
+              summary: 1.26k attempts for sync in the last hour, and fewer than 10% delivered anything new.
               action: redrive doctor
               runbook: docs/metrics.md#redriveattemptswithoutdeliveries
 
-  - name: deliveries die while others are brought back
+  - name: new dead letters during a replay
     interval: 1m
     input_series:
       - {series: redrive_dead_letters_total, values: "100x60 100+1x60 160x120"}
@@ -103,7 +103,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: 60 deliveries died within the hour.
+              summary: 60 deliveries were dead-lettered in the last hour.
               action: redrive dead count
               runbook: docs/metrics.md#redrivedeadlettersgrowing
       - {alertname: RedriveDeadLettersGrowing, eval_time: 4h, exp_alerts: []}
@@ -130,12 +130,12 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, over: all}
             exp_annotations:
-              summary: Nothing has started for an hour, since somebody paused everything.
+              summary: All work has been paused for an hour.
               action: redrive status
               runbook: docs/metrics.md#redriveeverythingpaused
       - {alertname: RedriveEverythingPaused, eval_time: 3h, exp_alerts: []}
 
-  - name: a redrive that was halted
+  - name: a halted replay
     interval: 1m
     input_series:
       - {series: 'redrive_releases{state="halted"}', values: "0x10 1x30"}
@@ -147,7 +147,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, state: halted}
             exp_annotations:
-              summary: A redrive is halted, by somebody or because too much of it failed again.
+              summary: A replay was halted, manually or because too many deliveries failed again.
               action: redrive plan list
               runbook: docs/metrics.md#redrivereleasehalted
 
@@ -162,11 +162,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: Workers died, or lost the ledger, with 15 attempts in hand within 15 minutes.
+              summary: Workers crashed or lost the database during 15 attempts in the last 15 minutes.
               action: redrive worker list
               runbook: docs/metrics.md#redriveleasesexpiring
 
-  - name: due times that nobody decides
+  - name: a stalled scheduler
     interval: 1m
     input_series:
       - {series: redrive_scheduler_last_tick_timestamp_seconds, values: "0+60x10 600x20"}
@@ -177,11 +177,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: A schedule was due 15m 0s ago, and nothing was decided of it.
+              summary: A schedule was due 15m 0s ago and has not been processed.
               action: redrive schedule list
               runbook: docs/metrics.md#redriveschedulerstalled
 
-  - name: nobody answers
+  - name: missing metrics
     interval: 1m
     input_series:
       - {series: redrive_build_info, values: "1x10"}
@@ -192,7 +192,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: Nobody answers for redrive, so that none of the other alerts can fire.
+              summary: Metrics from redrive are missing, so its other alerts cannot fire.
               action: redrive status
               runbook: docs/metrics.md#redrivemetricsabsent
 

@@ -1,4 +1,4 @@
-"""What docs/limits.md says is held to the code: its commands run, its numbers are the defaults, its sums add up."""
+"""Check the commands, defaults and calculations in docs/limits.md against the code."""
 
 from __future__ import annotations
 
@@ -20,7 +20,8 @@ from redrive.ledger.stats.load import WINDOW_US
 from redrive.worker.settings import WorkerSettings
 
 SECOND = 1_000_000
-PAGE = (Path(__file__).parents[2] / "docs" / "limits.md").read_text()
+DOCS = Path(__file__).parents[2] / "docs"
+PAGE = (DOCS / "limits.md").read_text()
 FLAT = " ".join(PAGE.split())
 
 
@@ -64,33 +65,24 @@ def test_the_tables_of_the_page_are_read_and_its_breaker_is_the_default() -> Non
 
 
 def test_the_numbers_in_the_text_are_the_codes() -> None:
-    rules = BreakerRules()
-    assert (
-        f"at least {rules.share:.0%} of at least {rules.volume} attempts at a destination failed within "
-        f"{rules.window_us // SECOND} s, nothing more is sent there for {rules.open_us // SECOND} s"
-    ) in FLAT
-    assert f"the wait doubles, up to {rules.open_most_us // (60 * SECOND)} min" in FLAT
-    assert rules.disable_us is not None
-    assert f"After {rules.disable_us // (86_400 * SECOND)} days without closing" in FLAT
     assert f"`retry_share = {WorkerSettings().retry_share}`" in FLAT
-    assert f"its lease runs out ({WorkerSettings().lease_s:g} s by default)" in FLAT
-    assert f"the {OWN_FAULTS_PER_ATTEMPT}th time in a row that our own fault" in FLAT
+    fleet = (DOCS / "fleet.md").read_text()
+    assert f"after {WorkerSettings().lease_s:g} seconds by default" in fleet
+    assert f"{OWN_FAULTS_PER_ATTEMPT}th consecutive" in (DOCS / "retries.md").read_text()
     small, large = Rate.parse("5/s").default_burst, Rate.parse("100/s").default_burst
     assert f"{small} for `5/s`, {large} for `100/s`" in FLAT
-    assert WINDOW_US == 300 * SECOND
-    assert "over five minutes and in the last one too" in FLAT
-    assert MAX_WINDOW_US == 6 * 3600 * SECOND
-    assert "(they keep six hours)" in FLAT
+    assert f"last {WINDOW_US / (60 * SECOND):g} minutes" in FLAT
+    assert f"up to {MAX_WINDOW_US / (3600 * SECOND):g} hours" in FLAT
 
 
 def test_the_worked_example_adds_up() -> None:
     ceiling = fairness.capacity(50, 0.4 * SECOND, 10.0, None)
     assert (ceiling.per_second, ceiling.bound) == (10.0, fairness.Bound.RATE)
-    assert "W / S = 125/s, and the ceiling is 10/s" in FLAT
+    assert "W / S = 125/s" in FLAT
     assert fairness.capacity(50, 0.4 * SECOND, None, None).per_second == 125.0
     assert "9,000 x 1.25 / (10 - 7.5) = 4,500 s" in FLAT
     assert fairness.drain_us(9000, 1.25, 10.0, 6 * 1.25) == 4500 * SECOND
-    assert "If 8 arrive a second, the load is 10/s" in FLAT
+    assert "A = 8" in FLAT
     assert fairness.drain_us(9000, 1.25, 10.0, 8 * 1.25) is None
     assert "at most 15 in any second and 605 in any minute" in FLAT
 
