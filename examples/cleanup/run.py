@@ -27,11 +27,11 @@ from redrive.cli.main import app
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 NOTES = {"harbour-homes": 2000, "oakfield": 900, "northgate": 400, "quayside": 12, "elm-court": 0}
-"""Notes that are older than the policy keeps them."""
+"""Number of expired notes per tenant."""
 YOUNG = 50
-"""Notes of each tenant that are not."""
+"""Number of unexpired notes per tenant."""
 COMMAND = typer.main.get_command(app)
-"""What ``redrive`` runs. In this process it takes a tenth of the time that as many programs would."""
+"""The ``redrive`` CLI. Running it in this process is ten times faster than starting subprocesses."""
 
 
 def main() -> int:
@@ -58,7 +58,7 @@ def main() -> int:
 
 
 def postgres(stack: ExitStack) -> str | None:
-    """The URL of a database on a private server that ends with this program; None if there is no PostgreSQL here."""
+    """Start a temporary PostgreSQL server and return a database URL, or None if PostgreSQL is not installed."""
     sys.path.append(str(ROOT))
     from tests.services.needs import Missing
     from tests.services.postgres import PostgresServer
@@ -95,7 +95,7 @@ def fill(url: str) -> None:
 
 
 def redrive(*arguments: str, expected: int = 0) -> str:
-    """Run a command and show it; what it printed."""
+    """Print and run a command, and return its output."""
     print(f"\n$ {shlex.join(('redrive', *arguments))}", flush=True)
     printed, status = io.StringIO(), 0
     try:

@@ -1,4 +1,4 @@
--- A letting agency's software, for several agencies. Both SQLite and PostgreSQL read this.
+-- A multi-tenant application for letting agencies. Valid in both SQLite and PostgreSQL.
 
 CREATE TABLE viewing_note (
     id INTEGER PRIMARY KEY,
@@ -14,7 +14,7 @@ CREATE TABLE invoice_line (
 );
 CREATE INDEX invoice_line_viewing_note ON invoice_line (viewing_note_id);
 
--- One row for each case and what it holds. Without a note it holds all of its tenant's.
+-- One row per legal hold. A NULL viewing_note_id holds all of the tenant's notes.
 CREATE TABLE legal_hold (
     id INTEGER PRIMARY KEY,
     tenant_id TEXT NOT NULL,

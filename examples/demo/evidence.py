@@ -1,4 +1,4 @@
-"""What the demo reads afterwards: the ledger, the receiver's log, and whether the two agree."""
+"""Reads the ledger and the receiver's log after the demo, and checks that they agree."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ENVIRONMENT = "demo"
 
 
 def everything(app: Redrive, filters: DeliveryFilter | None = None) -> list[DeliveryView]:
-    """Every delivery that matches, page by page."""
+    """Fetch all pages of matching deliveries."""
     found: list[DeliveryView] = []
     after = None
     while True:
@@ -34,16 +34,16 @@ def everything(app: Redrive, filters: DeliveryFilter | None = None) -> list[Deli
 
 @dataclass(frozen=True)
 class Kill:
-    """What the world looked like the moment after the SIGKILL."""
+    """The state immediately after the SIGKILL."""
 
     pid: int
     requests: int
     leased: tuple[str, ...]
-    """Deliveries whose attempt is charged and whose outcome nobody knows."""
+    """Deliveries with a started attempt and no recorded outcome."""
     received: int
-    """Of these, how many requests the receiver has written down."""
+    """Number of in-flight requests that the receiver logged."""
     acted: int
-    """Of these, how many it acted on."""
+    """Number of in-flight requests that the receiver processed."""
 
     @classmethod
     def read(cls, app: Redrive, pid: int, requests: int, seen: Sequence[Seen]) -> Kill:
@@ -56,7 +56,7 @@ class Kill:
 
 @dataclass
 class Row:
-    """One destination in figures."""
+    """Statistics for one destination."""
 
     deliveries: int = 0
     dispositions: Counter[str] = field(default_factory=Counter)
@@ -91,7 +91,7 @@ class Evidence:
         return cls(rows, attempts, destination, requests)
 
     def lost_worker(self) -> str | None:
-        """The delivery with the longest story among those whose worker was killed: sent, if possible, and recovered."""
+        """Pick a delivery whose worker was killed, preferring one that was sent, recovered and retried most."""
 
         def story(delivery: str) -> tuple[bool, bool, int]:
             lost = [attempt for attempt in self.attempts[delivery] if attempt.category == "worker_lost"]
@@ -110,7 +110,7 @@ class Evidence:
 
 @dataclass(frozen=True)
 class Line:
-    """One promise: how many times it was broken, and what that would mean."""
+    """One guarantee, with the number of violations and a description."""
 
     name: str
     found: int
@@ -127,19 +127,19 @@ PROMISES: dict[str, tuple[tuple[str, ...], str]] = {
     "false successes": (("untrue",), "delivered, says the ledger; the receiver says otherwise"),
     "unfinished": (("overdue", "terminal", "dead_letter", "fold"), "work that did not end, or ended twice"),
 }
-"""What each line of the cross-check counts, by the checker's rules."""
+"""The checker rules that each line of the cross-check counts."""
 
 
 @dataclass(frozen=True)
 class CrossCheck:
-    """The verdict on a folder: its ledger, the receiver's log, the producer's log."""
+    """The result of comparing the ledger, receiver log and producer log in a folder."""
 
     lines: tuple[Line, ...]
     problems: tuple[str, ...]
     requests: int
     attempts: int
     repeated: int
-    """Effects that the receiver had already had."""
+    """Number of duplicates that the receiver processed."""
     unknown: int
 
     @property
@@ -148,7 +148,7 @@ class CrossCheck:
 
     @classmethod
     def of(cls, folder: Path) -> CrossCheck:
-        """Join the three accounts. Nothing is taken from the demo's own memory."""
+        """Run the cross-check using only the files in ``folder``."""
         requests = read_log(folder / RECEIVER)
         report = check(folder / PRODUCER, folder / LEDGER, requests)
         found = report.summary()

@@ -4,7 +4,7 @@
     python examples/demo/run.py --keep FOLDER    in that folder, which is kept
     python examples/demo/run.py --check FOLDER   only the cross-check, on a kept folder
 
-Exits 0 only if every line of the cross-check is as promised.
+Exits 0 only if the cross-check finds no violation.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def main() -> int:
 
 
 def demo(folder: Path) -> tuple[int, str]:
-    """The whole demo; returns the exit status and the delivery whose timeline was shown."""
+    """Run the demo. Return the exit status and the ID of the delivery whose timeline was shown."""
     begun = time.monotonic()
     secret = generate_secret()
     with Receiver(folder, script=ANSWERS, secrets=[secret]) as receiver, application(folder, receiver.port) as app:
@@ -84,7 +84,7 @@ def publish(app: Redrive, folder: Path) -> None:
     begun = time.monotonic()
     accepted = app.publish_many(batch)
     took = time.monotonic() - begun
-    # The producer's own account: what it was told is safe.
+    # The producer's independent record of acknowledged events.
     for event, publication in zip(batch, accepted, strict=True):
         log.acknowledged(publication.deliveries, hashlib.sha256(event.payload).hexdigest(), publication.event_id)
     log.close()
@@ -102,7 +102,7 @@ def publish(app: Redrive, folder: Path) -> None:
 
 
 def crash(folder: Path, app: Redrive, receiver: Receiver, secret: str) -> Kill:
-    """Start a worker, and SIGKILL it when it is in the middle of things."""
+    """Start a worker and SIGKILL it while requests are in flight."""
     worker = start(folder, receiver.port, secret)
     try:
         seen = wait_for_moment(worker, receiver)
@@ -113,7 +113,7 @@ def crash(folder: Path, app: Redrive, receiver: Receiver, secret: str) -> Kill:
 
 
 def wait_for_moment(worker: subprocess.Popen[bytes], receiver: Receiver) -> int:
-    """Wait until most events were tried once, and retries have just been received and not yet answered."""
+    """Wait until most events have had one attempt and a retry is in flight."""
     deadline = time.monotonic() + 20
     while time.monotonic() < deadline and worker.poll() is None:
         seen = receiver.requests()
@@ -130,7 +130,7 @@ def retrying(seen: list[Seen]) -> bool:
 
 
 def recover(folder: Path, port: int, secret: str, begun: float) -> None:
-    """Start another worker and let it drain: retries, expired leases and all."""
+    """Run a second worker until all retries and expired leases are processed."""
     started = time.monotonic()
     worker = start(folder, port, secret)
     try:

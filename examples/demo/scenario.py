@@ -1,7 +1,6 @@
-"""What the demo sets up: three destinations, what the receiver answers for them, and the events.
+"""The demo's three destinations, their scripted responses, and the events.
 
-Delays are short so that the demo is; nothing else about them is special. Budgets, leases and deadlines are checked
-the same way at any length.
+Delays are short only to keep the demo quick. Budgets, leases and deadlines work the same way at any length.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ ANSWERS: dict[str, Any] = {
         "share": {
             "0.30": [{"status": 503, "delay_s": 0.02}, {"status": 200, "delay_s": SLOW_S}],
             "0.25": [{"status": 429, "headers": {"Retry-After": "1"}}, {"status": 200, "delay_s": SLOW_S}],
-            # The receiver acts on the request and then never answers: what the sender cannot see.
+            # The receiver processes the request but never responds, so the outcome is unknown to the sender.
             "0.20": [{"hang_s": 3, "effect": True}, {"status": 200}],
             "0.05": [{"status": 503}],
             "default": [{"status": 200, "delay_s": 0.02}],
@@ -47,7 +46,7 @@ ANSWERS: dict[str, Any] = {
     },
     "/broken": {"answers": [{"status": 400}]},
 }
-"""By path. Shares are of deliveries, chosen by a hash of the delivery ID."""
+"""Responses by path. Each share is a fraction of deliveries, chosen by a hash of the delivery ID."""
 
 POLICY = Policy(max_attempts=5, max_age="1m", base="200ms", cap="2s", jitter="equal")
 TIMEOUTS = Timeouts(connect=2, first_byte=0.8, total=2)
@@ -60,7 +59,7 @@ INVOICE_SCHEMA = {
 
 
 def application(folder: Path, port: int) -> Redrive:
-    """The application that the demo and its workers share. Loopback is private, so the demo has to allow it."""
+    """Create the application shared by the demo and its workers, exempting loopback from SSRF protection."""
     logging.getLogger("redrive").setLevel(logging.ERROR)
     return Redrive(
         f"sqlite:///{folder / LEDGER}",
@@ -72,7 +71,7 @@ def application(folder: Path, port: int) -> Redrive:
 
 
 def register(app: Redrive, url: dict[str, str]) -> dict[str, str]:
-    """Add the destinations; returns ``dst_`` IDs to names."""
+    """Add the destinations and return their names by ID."""
     events = {"orders": "order.*", "flaky": "order.*", "broken": "invoice.issued"}
     names = {}
     for name, event_type in events.items():
@@ -90,7 +89,7 @@ def register(app: Redrive, url: dict[str, str]) -> dict[str, str]:
 
 
 def events() -> list[Event]:
-    """Every event of the demo. Each third invoice lacks what its schema requires."""
+    """Build the demo's events. Every third invoice lacks a required field."""
     orders = [
         Event("order.paid", b'{"order": "A-%04d",  "total_cents": %d}' % (i, 1000 + 7 * i), f"order-{i}", TENANT)
         for i in range(ORDERS)
@@ -104,7 +103,7 @@ def events() -> list[Event]:
         )
         for i in range(INVOICES)
     ]
-    # Interleaved, as they would be in life.
+    # Interleave the two types, as in real traffic.
     step = ORDERS // INVOICES
     mixed = []
     for i, invoice in enumerate(invoices):
@@ -113,5 +112,5 @@ def events() -> list[Event]:
 
 
 def worker_environment(secret: str) -> dict[str, str]:
-    """The environment of a worker process: the secret is in it, and nowhere on the ledger."""
+    """Build a worker's environment, which holds the signing secret. The ledger never stores the secret."""
     return os.environ | {SECRET: secret}

@@ -1,4 +1,4 @@
-"""How the demo looks: plain words and a few tables, 100 columns, with or without a terminal."""
+"""Prints the demo's text and tables, 100 columns wide."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ REDRIVE = ".venv/bin/redrive"
 
 
 def step(title: str, *said: str) -> None:
-    """A numbered heading, and what is done and why."""
+    """Print a numbered heading and its paragraphs."""
     global _step
     _step += 1
     console.print()
@@ -49,13 +49,13 @@ def put(made: Table) -> None:
 
 
 def zero(count: int, style: str) -> Text:
-    """A count that is worth a look only if it is not zero."""
+    """Format a count, dimmed if it is zero."""
     return Text(f"{count:,}", style=style if count else "dim")
 
 
 @contextmanager
 def working(text: str) -> Iterator[None]:
-    """Something that moves while we wait; only where somebody can see it."""
+    """Show a spinner if the output is a terminal."""
     if not console.is_terminal:
         yield
         return
@@ -131,7 +131,7 @@ def _figures(row: Row) -> list[Text]:
 
 
 def timeline(app: Redrive, evidence: Evidence) -> str:
-    """The longest story of a lost worker; returns its delivery ID."""
+    """Print the timeline of a delivery whose worker was killed, and return its ID."""
     delivery = evidence.lost_worker()
     if delivery is None:
         raise SystemExit("demo: no attempt was lost with its worker; the kill missed its moment")
@@ -155,7 +155,7 @@ def timeline(app: Redrive, evidence: Evidence) -> str:
 
 
 def relative(text: str, first: int) -> str:
-    """Instants as seconds since the delivery was accepted."""
+    """Replace timestamps with seconds since the delivery was accepted."""
 
     def seconds(match: re.Match[str]) -> str:
         return f"{datetime.fromisoformat(match[0]).timestamp() - first / 1e6:+.3f}"
@@ -200,7 +200,7 @@ def cross_check(check: CrossCheck, took: float | None) -> None:
 
 
 def look_further(folder: Path, example: str) -> None:
-    """What to type next."""
+    """Print commands for exploring the saved ledger."""
     console.print()
     console.print(f"    Kept in {folder}. To look further:", soft_wrap=True)
     console.print()
@@ -212,5 +212,5 @@ def look_further(folder: Path, example: str) -> None:
         ),
     ]
     for line in lines:
-        # Never wrapped: it is to be copied.
+        # Do not wrap, so that the command can be copied.
         console.print(f"    {line}", soft_wrap=True, markup=False)

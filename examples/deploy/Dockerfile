@@ -7,5 +7,5 @@ RUN pip install --no-cache-dir "$(ls /tmp/wheels/redrive-*.whl)[postgres]"
 COPY shop.py .
 ENV REDRIVE_APP=shop:jobs PYTHONUNBUFFERED=1
 USER nobody
-# A list, not a line for a shell: the shell would get the signal to stop, and the worker would not.
+# Use the exec form, so that SIGTERM reaches the worker instead of a shell.
 CMD ["redrive", "worker", "--drain", "20s"]

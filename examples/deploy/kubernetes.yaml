@@ -21,7 +21,7 @@ spec:
             - name: REDRIVE_LEDGER
               valueFrom:
                 secretKeyRef: {name: shop-ledger, key: url}
-          readinessProbe: # its settings are right, and it reaches its ledger
+          readinessProbe: # checks the configuration and the ledger connection
             exec:
               command: ["redrive", "check"]
             periodSeconds: 60

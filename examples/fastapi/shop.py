@@ -4,7 +4,7 @@
     uvicorn shop:api                        # in one terminal
     redrive worker --app shop:jobs          # in another
 
-The customer and the job are in one database, and in one transaction: there is never one without the other.
+The customer and the job are committed in one transaction (a transactional outbox).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ class Base(DeclarativeBase):
 
 
 class Customer(Base):
-    """Somebody who signed up."""
+    """A registered customer."""
 
     __tablename__ = "customer"
     id: Mapped[int] = mapped_column(primary_key=True)
@@ -36,14 +36,14 @@ class Customer(Base):
 
 
 class SignUp(BaseModel):
-    """What the browser sends."""
+    """The sign-up request body."""
 
     email: str
 
 
 @asynccontextmanager
 async def prepared(_: FastAPI) -> AsyncIterator[None]:
-    """Make the tables of redrive and the shop; safe to repeat."""
+    """Create the ledger and the shop's tables if they do not exist."""
     jobs.init()
     Base.metadata.create_all(engine)
     yield
@@ -54,7 +54,7 @@ api = FastAPI(lifespan=prepared)
 
 @api.post("/customers", status_code=201)
 def sign_up(form: SignUp) -> dict[str, int]:
-    """Store the customer, and the job to mail them."""
+    """Create the customer and enqueue the welcome email in one transaction."""
     with Session(engine) as session, session.begin():
         customer = Customer(email=form.email)
         session.add(customer)
@@ -65,12 +65,12 @@ def sign_up(form: SignUp) -> dict[str, int]:
 
 @jobs.handler("welcome", timeout="30s")
 def welcome(ctx: Context, customer: dict[str, str]) -> None:
-    """Mail one customer. The mail server recognises a repeat by the delivery ID."""
+    """Email a customer. The mail server deduplicates by delivery ID."""
     if not send_mail(customer["email"], "Welcome", message_id=ctx.delivery_id):
-        raise Retry(after="1m")  # it is busy
+        raise Retry(after="1m")  # the mail server is busy
 
 
 def send_mail(to: str, subject: str, message_id: str) -> bool:
-    """Stands in for a mail server: False means that it is busy."""
+    """Simulate sending an email. False would mean that the server is busy."""
     print(f"{message_id}: {subject!r} to {to}", flush=True)
     return True

@@ -1,4 +1,4 @@
-"""How an application tests what it enqueues, and its handlers."""
+"""Example tests of enqueuing and handlers in a FastAPI application."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from redrive.testing import Sandbox
 
 @pytest.fixture
 def sandbox(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sandbox]:
-    """The shop on a database of this test's own."""
+    """Run the shop against a temporary database."""
     url = f"sqlite:///{tmp_path}/shop.db"
     monkeypatch.setattr(shop, "engine", create_engine(url))
     with Sandbox(shop.jobs, ledger=url) as sandbox:
@@ -35,8 +35,8 @@ def test_who_signs_up_gets_one_mail_though_the_mail_server_is_busy(
     with TestClient(shop.api) as client:
         assert client.post("/customers", json={"email": "ada@example.org"}).status_code == 201
     sandbox.assert_enqueued("welcome", {"email": "ada@example.org"}, times=1)
-    assert sent == []  # nothing runs before the test says so
+    assert sent == []  # nothing runs until drain()
 
     sandbox.drain()
     assert len(sent) == 2
-    assert len(set(sent)) == 1  # the second try has the same ID, so that the mail server can tell
+    assert len(set(sent)) == 1  # the retry has the same ID, so the mail server can deduplicate

@@ -1,8 +1,8 @@
-// An order, a job and an event in one transaction: all of them are there after COMMIT, or none.
+// Writes an order, a job and an event atomically, in one transaction.
 //
 //   DATABASE_URL=postgresql://user@host/db node enqueue.mjs 1001 129.5
 //
-// Run it again with the same arguments and nothing happens twice; with another amount, it is a conflict.
+// Running it again with the same arguments is idempotent. A different amount is a conflict.
 import pg from 'pg'
 
 const order = Number(process.argv[2] ?? 1001)
@@ -15,8 +15,8 @@ try {
   await client.query('BEGIN')
   await client.query('INSERT INTO orders VALUES ($1, $2) ON CONFLICT (id) DO NOTHING', [order, amount])
 
-  // Every JSON argument through JSON.stringify: pg would send an array as a PostgreSQL array, and a string bare.
-  // The policy is only needed until a worker has registered the handler, which brings its own.
+  // Use JSON.stringify for every JSON argument, or pg sends arrays as PostgreSQL arrays and strings unquoted.
+  // The policy is only needed until a worker has registered the handler and its policy.
   const job = await client.query(
     `SELECT * FROM redrive.enqueue('invoice', payload => $1, key => $2, tenant => 'acme',
                                    policy => '{"max_attempts": 5}')`,
@@ -31,7 +31,7 @@ try {
     [JSON.stringify(['pack', 'ship'].map((step) => (
       { handler: step, key: ['order', order], payload: { order }, tenant: 'acme', policy: {}, delay: '5 minutes' })))])
 
-  // A conflict does not end the transaction: whether it should is decided here.
+  // A conflict does not abort the transaction. The caller decides whether to roll back.
   const conflict = [...job.rows, ...event.rows, ...batch.rows].some((row) => row.decided === 'conflict')
   await client.query(conflict ? 'ROLLBACK' : 'COMMIT')
 
@@ -43,7 +43,7 @@ try {
   }, null, 2))
 } catch (error) {
   await client.query('ROLLBACK').catch(() => {})
-  // What is wrong, and what to do about it.
+  // The hint explains how to fix the error.
   console.error([error.message, error.hint].filter(Boolean).join('\n'))
   process.exitCode = 1
 } finally {

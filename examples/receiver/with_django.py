@@ -1,10 +1,10 @@
-"""Receives webhooks with Django, and books each payment once, however often its webhook comes.
+"""Receives webhooks with Django and records each payment once, even if its webhook is delivered again.
 
     pip install django
-    export WEBHOOK_SECRET=whsec_...              # the sender's
-    python with_django.py 8000                   # the webhooks' address is http://127.0.0.1:8000/hooks
+    export WEBHOOK_SECRET=whsec_...              # the sender's signing secret
+    python with_django.py 8000                   # the webhook URL is http://127.0.0.1:8000/hooks
 
-A project has the settings, the model and the view in files of their own, and `manage.py migrate` for its tables.
+In a real project, put the settings, model and view in separate files and create the tables with `manage.py migrate`.
 """
 
 from __future__ import annotations
@@ -42,13 +42,13 @@ inbox = Inbox()
 
 
 class Payment(models.Model):
-    """What was paid."""
+    """A payment for an order."""
 
     order = models.TextField()
     cents = models.IntegerField()
 
     class Meta:
-        """Models outside an application's models.py name it."""
+        """A model defined outside an installed app needs an explicit app_label."""
 
         app_label = "shop"
         db_table = "payment"
@@ -57,7 +57,7 @@ class Payment(models.Model):
 @csrf_exempt
 @require_POST
 def receive(request: HttpRequest) -> HttpResponse:
-    """Book a payment. If that fails, nothing is remembered, and the sender tries again."""
+    """Record a payment. On failure the message ID is rolled back too, so the sender's retry is processed."""
     try:
         message = verify(os.environ["WEBHOOK_SECRET"], request.headers, request.body)
     except SignatureInvalid as refused:

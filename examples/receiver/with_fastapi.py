@@ -1,8 +1,8 @@
-"""Receives webhooks with FastAPI, and books each payment once, however often its webhook comes.
+"""Receives webhooks with FastAPI and records each payment once, even if its webhook is delivered again.
 
 pip install fastapi uvicorn aiosqlite greenlet
-export WEBHOOK_SECRET=whsec_...              # the sender's
-uvicorn with_fastapi:api --port 8000         # the webhooks' address is http://127.0.0.1:8000/hooks
+export WEBHOOK_SECRET=whsec_...              # the sender's signing secret
+uvicorn with_fastapi:api --port 8000         # the webhook URL is http://127.0.0.1:8000/hooks
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class Base(DeclarativeBase):
 
 
 class Payment(Base):
-    """What was paid."""
+    """A payment for an order."""
 
     __tablename__ = "payment"
     id: Mapped[int] = mapped_column(primary_key=True)
@@ -38,7 +38,7 @@ inbox = Inbox(metadata=Base.metadata)  # its table is created, or migrated by Al
 
 @asynccontextmanager
 async def prepared(_: FastAPI) -> AsyncIterator[None]:
-    """Make the tables; safe to repeat."""
+    """Create the tables if they do not exist."""
     async with engine.begin() as connection:
         await connection.run_sync(Base.metadata.create_all)
     yield
@@ -49,7 +49,7 @@ api = FastAPI(lifespan=prepared)
 
 @api.post("/hooks")
 async def receive(request: Request) -> Response:
-    """Book a payment. If that fails, nothing is remembered, and the sender tries again."""
+    """Record a payment. On failure the message ID is rolled back too, so the sender's retry is processed."""
     try:
         message = verify(os.environ["WEBHOOK_SECRET"], request.headers, await request.body())
     except SignatureInvalid as refused:

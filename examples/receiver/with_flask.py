@@ -1,8 +1,8 @@
-"""Receives webhooks with Flask, and books each payment once, however often its webhook comes.
+"""Receives webhooks with Flask and records each payment once, even if its webhook is delivered again.
 
 pip install flask
-export WEBHOOK_SECRET=whsec_...              # the sender's
-flask --app with_flask run --port 8000       # the webhooks' address is http://127.0.0.1:8000/hooks
+export WEBHOOK_SECRET=whsec_...              # the sender's signing secret
+flask --app with_flask run --port 8000       # the webhook URL is http://127.0.0.1:8000/hooks
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ with engine.begin() as connection:
 
 @app.post("/hooks")
 def receive() -> Response:
-    """Book a payment. If that fails, nothing is remembered, and the sender tries again."""
+    """Record a payment. On failure the message ID is rolled back too, so the sender's retry is processed."""
     try:
         message = verify(os.environ["WEBHOOK_SECRET"], request.headers, request.get_data())
     except SignatureInvalid as refused:

@@ -1,4 +1,4 @@
-// A client whose types come from redrive's OpenAPI file: publishes an event, and says what became of it.
+// A client whose types come from redrive's OpenAPI file: publishes an event and prints its deliveries.
 //
 //   npm install && npm run client && npm run build
 //   REDRIVE_URL=http://127.0.0.1:8787 REDRIVE_TOKEN=redrive_... node build/shop.js A-1
@@ -12,7 +12,7 @@ const redrive = createClient<paths>({
   headers: { Authorization: `Bearer ${process.env.REDRIVE_TOKEN}` },
 });
 
-/** What a call returned, or its error. Programs decide by the error's code. */
+/** Return the response data, or throw its error. Branch on the error code, not the message. */
 function checked<T>(answer: { data?: T; error?: components["schemas"]["Error"] }): T {
   if (answer.error) throw new Error(`${answer.error.error.code}: ${answer.error.error.message}`);
   return answer.data as T;

@@ -12,15 +12,15 @@ jobs = Redrive(f"sqlite:///{settings.DATABASES['default']['NAME']}")
 
 @jobs.handler("welcome", timeout="30s")
 def welcome(ctx: Context, customer_id: int) -> None:
-    """Mail one customer. The mail server recognises a repeat by the delivery ID."""
+    """Email a customer. The mail server deduplicates by delivery ID."""
     customer = Customer.objects.get(pk=customer_id)
     if not send_mail(customer.email, "Welcome", message_id=ctx.delivery_id):
-        raise Retry(after="1m")  # it is busy
+        raise Retry(after="1m")  # the mail server is busy
     customer.welcomed = True
     customer.save()
 
 
 def send_mail(to: str, subject: str, message_id: str) -> bool:
-    """Stands in for a mail server: False means that it is busy."""
+    """Simulate sending an email. False would mean that the server is busy."""
     print(f"{message_id}: {subject!r} to {to}", flush=True)
     return True

@@ -6,7 +6,7 @@ from django.db import models
 
 
 class Customer(models.Model):
-    """Somebody who signed up."""
+    """A registered customer."""
 
     email = models.EmailField()
     welcomed = models.BooleanField(default=False)

@@ -1,4 +1,4 @@
-"""The least that a Django project needs."""
+"""Minimal Django settings."""
 
 from pathlib import Path
 
@@ -13,7 +13,7 @@ DATABASES = {
         "ENGINE": "django.db.backends.sqlite3",
         "NAME": BASE_DIR / "shop.db",
         "OPTIONS": {"transaction_mode": "IMMEDIATE"},
-        # redrive's worker opens the database too, so that the tests' cannot be in memory.
+        # The worker opens its own connection, so the test database cannot be in memory.
         "TEST": {"NAME": BASE_DIR / "test.db"},
     }
 }

@@ -1,4 +1,4 @@
-"""How a Django application tests what it enqueues, and its handlers."""
+"""Example tests of enqueuing and handlers in a Django application."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from shop.models import Customer
 
 
 def sandbox() -> Sandbox:
-    """The jobs on the tests' own database."""
+    """Create a sandbox in the test database."""
     return Sandbox(jobs.jobs, ledger=f"sqlite:///{connection.settings_dict['NAME']}")
 
 
 class SignUpTest(TransactionTestCase):
-    """Handlers run in threads with connections of their own: they see what was committed."""
+    """Uses TransactionTestCase because handlers have their own connections and see only committed data."""
 
     def test_who_signs_up_gets_one_mail_though_the_mail_server_is_busy(self) -> None:
-        """The second try has the same ID, so that the mail server can tell."""
+        """The retry has the same ID, so the mail server can deduplicate."""
         with sandbox() as box, patch.object(jobs, "send_mail", side_effect=[False, True]) as sent:
             assert self.client.post("/customers", {"email": "ada@example.org"}).status_code == 201
             box.assert_enqueued("welcome", times=1)
-            sent.assert_not_called()  # nothing runs before the test says so
+            sent.assert_not_called()  # nothing runs until drain()
             box.drain()
         assert len({call.kwargs["message_id"] for call in sent.mock_calls}) == 1
         assert sent.call_count == 2

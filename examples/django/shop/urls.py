@@ -15,7 +15,7 @@ from shop.models import Customer
 @csrf_exempt
 @require_POST
 def sign_up(request: HttpRequest) -> JsonResponse:
-    """Store the customer and the job to mail them, in one transaction: there is never one without the other."""
+    """Create the customer and enqueue the welcome email in one transaction."""
     with transaction.atomic():
         customer = Customer.objects.create(email=request.POST["email"])
         jobs.enqueue("welcome", customer.pk, key=customer.pk, connection=connection)

@@ -1,4 +1,4 @@
-"""What a worker is started with: `redrive worker --app shop.worker:jobs`. It sets Django up first."""
+"""Worker entry point that sets up Django first: `redrive worker --app shop.worker:jobs`."""
 
 from __future__ import annotations
 

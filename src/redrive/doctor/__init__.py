@@ -1,1 +1,1 @@
-"""The doctor: finds work that never ends, by the same rules in any queue's log and on the ledger."""
+"""Detects runaway retries and stuck work, in the ledger or in another queue's log."""

@@ -1,4 +1,4 @@
-"""What to run about a finding on the ledger, with the names that it is about."""
+"""Builds the commands suggested for findings in the ledger."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from redrive.ledger.times import iso
 
 
 class Target(NamedTuple):
-    """Where deliveries go, as commands take it."""
+    """A handler or destination, formatted as command-line arguments."""
 
     gate: str
     """``--handler pay``, or ``--destination accounting --tenant acme``."""
     registered: str = ""
-    """``accounting --tenant acme``, for commands about destinations; '' for what a handler calls its own."""
+    """Arguments for ``redrive destination``, such as ``accounting --tenant acme``; '' if unregistered."""
 
 
 def _pause(to: Target, delivery: Delivery) -> str:
@@ -58,7 +58,7 @@ _COMMANDS: Final[Mapping[Rule, Callable[[Target, Delivery], str]]] = {
 
 
 def advised(suspect: Suspect, to: Target) -> Suspect:
-    """The suspect, with a command for each finding that one helps against."""
+    """Return the suspect with a suggested command on each finding that has one."""
 
     def told(finding: Finding) -> Finding:
         command = _COMMANDS.get(finding.rule)
@@ -68,7 +68,7 @@ def advised(suspect: Suspect, to: Target) -> Suspect:
 
 
 def chosen_again(selection: Mapping[str, Any]) -> str:
-    """The command that looks at a plan's selection anew; or at what is dead, where no options say the same."""
+    """Build the command that recreates a plan, or ``dead count`` if options cannot express its selection."""
     if "event_types" in selection:
         return "redrive dead count"
     words = [_option(name, selection[name]) for name in CHOOSING if name in selection]

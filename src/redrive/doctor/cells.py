@@ -1,4 +1,4 @@
-"""What a cell of a log means: a time, a number, what happened."""
+"""Parses log cells into times, numbers, IDs and statuses."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _WORDS: Final = {
 _STEPS: Final = {word: step for step, words in _WORDS.items() for word in words.split()}
 _NUMBER: Final = re.compile(r"[+-]?\d+(?:[.,]\d+)?")
 _THOUSANDS: Final = re.compile(r"[+-]?\d{1,3}([., '\u2019\u00a0\u202f])\d{3}(?:\1\d{3})*(?:(?!\1)[.,]\d+)?")
-"""1,000 and 1.000 are a thousand: nothing here is counted in thousandths."""
+"""Both 1,000 and 1.000 mean one thousand, because no column holds thousandths."""
 _ROUNDED: Final = re.compile(r"\d(?:[.,]\d+)?E\+\d+", re.IGNORECASE)
 _LOCAL: Final = re.compile(
     r"(\d{1,2})([./-])(\d{1,2})\2(\d{4}),?[ T]+(\d{1,2}):(\d\d)(?::(\d\d)(?:[.,](\d{1,6})\d*)?)? ?([AaPp][Mm])?"
@@ -32,14 +32,14 @@ _LOCAL: Final = re.compile(
 _AS_TEXT: Final = "export it anew, and do not save it from a spreadsheet, or format the column as text first"
 _KIBANA: Final = "%b %d, %Y @ %H:%M:%S.%f"
 _AS_ISO: Final = "write it as 2026-12-01T08:00:00Z, or as Unix time"
-_EARLIEST: Final = 10**9 * SECOND  # 2001; a smaller number is a date as spreadsheets count, or no time
+_EARLIEST: Final = 10**9 * SECOND  # 2001; a smaller number is a spreadsheet serial date or not a time
 _LATEST: Final = 230 * 366 * DAY  # 2200
 _NOTHING: Final = frozenset((datetime(1900, 1, 1), datetime(1970, 1, 1)))  # noqa: DTZ001 - in any zone
-"""What SQL Server and those who store 0 write for no time. .NET and Go write the year 1; 9999 is for ever."""
+"""Null dates of SQL Server and of programs that store 0. .NET and Go use the year 1, and 9999 means never."""
 
 
 def parsed(value: Any) -> Any:
-    """What a cell of JSON text holds; anything else as it is."""
+    """Parse a cell that holds a JSON object or array. Return other values unchanged."""
     if isinstance(value, str) and value.lstrip()[:1] in ("{", "["):
         try:
             return json.loads(value)
@@ -49,7 +49,7 @@ def parsed(value: Any) -> Any:
 
 
 def step(value: object, place: str) -> Step:
-    """What happened, from a word or an HTTP status. Raises :class:`InvalidInput` for another word."""
+    """Map a status word or HTTP status to a step. Raises :class:`InvalidInput` for an unknown word."""
     word = re.sub(r"[\W_]+", "", str(value)).lower()
     if re.fullmatch(r"[1-5]\d\d", word):
         return Step.DELIVERED if word[0] == "2" else Step.FAILED
@@ -60,19 +60,19 @@ def step(value: object, place: str) -> Step:
 
 
 def number(value: Any) -> int | None:
-    """A whole number; None for anything else."""
+    """Parse a number and truncate it to an integer. Return None if the value is not a number."""
     text = _ungrouped(str(value).strip())
     return int(float(text.replace(",", "."))) if _NUMBER.fullmatch(text) and len(text) < 16 else None
 
 
 def _ungrouped(text: str) -> str:
-    """A number without what stands between its thousands."""
+    """Remove thousands separators."""
     match = _THOUSANDS.fullmatch(text)
     return text.replace(match[1], "") if match else text
 
 
 def name(value: Any, place: str) -> str:
-    """An ID as text. Raises :class:`InvalidInput` where a spreadsheet has rounded it: others would read the same."""
+    """Return an ID as text. Raises :class:`InvalidInput` if a spreadsheet rounded it, since IDs could collide."""
     text = str(value).strip()
     if _ROUNDED.fullmatch(text):
         raise InvalidInput(f"{place}: a spreadsheet has rounded the ID {text}", param="id", hint=_AS_TEXT)
@@ -80,7 +80,7 @@ def name(value: Any, place: str) -> str:
 
 
 def digest(value: Any) -> str:
-    """Equal for equal payloads, however they are written; '' for one that names nothing."""
+    """Hash a payload, ignoring JSON formatting. Return '' for an empty payload."""
     value = parsed(value)
     if isinstance(value, str):
         value = value.strip()
@@ -91,9 +91,9 @@ def digest(value: Any) -> str:
 
 
 def instant(value: Any, place: str, *, day_first: bool | None = None) -> int | None:
-    """A time in microseconds: Unix time in any unit, ISO 8601, or as spreadsheets write it; None for none.
+    """Parse Unix time in any unit, ISO 8601 or a spreadsheet date into microseconds. Return None if empty.
 
-    One without a zone is UTC. Raises :class:`InvalidInput` for a time that cannot be read or that has two readings.
+    The default time zone is UTC. Raises :class:`InvalidInput` for an invalid or ambiguous time.
     """
     us = _read(value, place, day_first)
     if us and not _EARLIEST <= us < _LATEST:
@@ -102,16 +102,16 @@ def instant(value: Any, place: str, *, day_first: bool | None = None) -> int | N
 
 
 def deadline(value: Any, place: str, *, day_first: bool | None = None) -> int | None:
-    """As :func:`instant`, of a time that may never come: None also for a word, and for a date that is in no log.
+    """Parse a deadline like :func:`instant`, but return None for words and implausible dates.
 
-    Programs write ``infinity``, 2999-12-31 or -1 for never, and 1753-01-01 for none.
+    Programs write ``infinity``, 2999-12-31 or -1 for "never", and 1753-01-01 for null.
     """
     us = _read(value, place, day_first) if re.search(r"\d", str(value)) else 0
     return us if _EARLIEST <= us < _LATEST else None
 
 
 def is_instant(text: str) -> bool:
-    """Whether it is a time, which may have two readings."""
+    """Return whether the text is a time, even an ambiguous one."""
     try:
         return _LOCAL.fullmatch(text.strip()) is not None or instant(text, "") is not None
     except InvalidInput:
@@ -119,7 +119,7 @@ def is_instant(text: str) -> bool:
 
 
 def _read(value: Any, place: str, day_first: bool | None) -> int:
-    """0 for no time."""
+    """Parse a time into microseconds, or return 0 if it is empty."""
     if value is None or isinstance(value, bool) or value in ("", 0):
         return 0
     text = str(value).strip()
@@ -128,7 +128,7 @@ def _read(value: Any, place: str, day_first: bool | None) -> int:
     digits = _ungrouped(text)
     if _NUMBER.fullmatch(digits):
         return _digits(digits)
-    if text.startswith("0000-00-00"):  # MySQL's
+    if text.startswith("0000-00-00"):  # MySQL's null date
         return 0
     try:
         return _us(datetime.fromisoformat(re.sub(r" ?(UTC|GMT)$", "Z", re.sub(r" ([+-]\d\d:?\d\d)$", r"\1", text))))
@@ -143,9 +143,9 @@ def _read(value: Any, place: str, day_first: bool | None) -> int:
 
 
 def _digits(text: str) -> int:
-    """Unix time in any unit, or a date and a time without marks, as 20261201080000.
+    """Parse Unix time in any unit, or a compact date and time such as 20261201080000.
 
-    Nothing has two readings: as Unix time those would be of 1970, of 1976 or after 2600.
+    The two cannot be confused: read as Unix time, a compact date falls in 1970, in 1976 or after 2600.
     """
     if len(text) in (8, 12, 14, 17) and text.startswith(("19", "20")):
         with suppress(ValueError):

@@ -1,4 +1,4 @@
-"""Examines a log: its deliveries, and of those that share a fault the worst, with its whole history."""
+"""Examines a log, groups its deliveries by finding, and picks the worst example of each group."""
 
 from __future__ import annotations
 
@@ -16,21 +16,21 @@ from redrive.ledger.times import iso
 
 @dataclass(frozen=True, slots=True)
 class Suspect:
-    """A fault, and the delivery that shows it best."""
+    """A set of findings and the delivery that illustrates them best."""
 
     findings: tuple[Finding, ...]
     delivery: Delivery
     alike: int
-    """Deliveries with the same findings at the same destination, this one included."""
+    """Number of deliveries with the same findings at the same destination, including this one."""
     attempts: int
-    """Of all of them."""
+    """Total attempts of the deliveries counted in ``alike``."""
     of_destination: bool
-    """Whether the findings are about all that goes there, and not about this delivery."""
+    """Whether the findings concern the whole destination rather than one delivery."""
 
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """What a log shows."""
+    """The result of examining a log."""
 
     entries: int
     first_at: int
@@ -38,12 +38,12 @@ class Diagnosis:
     deliveries: int
     attempts: int
     suspects: tuple[Suspect, ...]
-    """By attempts, most first."""
+    """Sorted by number of attempts, highest first."""
     notes: tuple[str, ...]
-    """What could not be looked for, and why."""
+    """The checks that could not run, each with the reason."""
 
     def as_dict(self) -> dict[str, Any]:
-        """As JSON takes it."""
+        """Return a JSON-serializable dictionary."""
         return {
             "entries": self.entries,
             "first_at": iso(self.first_at),
@@ -81,7 +81,7 @@ class Diagnosis:
 
 
 def examine(entries: Sequence[Entry]) -> Diagnosis:
-    """What is wrong in a log, in any order. Raises :class:`InvalidInput` for none or too many entries."""
+    """Diagnose log entries given in any order. Raises :class:`InvalidInput` if there are none or too many."""
     if not 0 < len(entries) <= MAX_ENTRIES:
         raise InvalidInput(
             f"the log has {len(entries):,} entries; 1 to {MAX_ENTRIES:,} are examined at once", param="from"

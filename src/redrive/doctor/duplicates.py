@@ -1,7 +1,7 @@
-"""Work that comes twice at once on a ledger, as where two producers or two schedulers each take it for theirs.
+"""Detects work that two producers or two schedules enqueue at the same time.
 
-A ledger keeps no producer with what it accepts. It keeps who enqueued the same work once more, and under which keys
-equal payloads came; that is enough, since ordinary work does neither again and again within seconds.
+The ledger does not store the producer of a delivery. It does store the producer of each duplicate enqueue, and the key
+and payload hash of each delivery. That is enough, because ordinary work does not regularly arrive twice within seconds.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ class Accepted(NamedTuple):
     to: str
     key: str
     payload: str
-    """Equal for equal payloads; '' for one that says nothing."""
+    """Payload hash, or '' for an empty payload."""
 
 
 class Doubled(NamedTuple):
-    """What goes to one destination and comes twice."""
+    """A destination whose work is enqueued twice."""
 
     to: str
     deliveries: int
@@ -38,7 +38,7 @@ class Doubled(NamedTuple):
 def doubled(
     accepted: Iterable[Accepted], repeats: Mapping[int, tuple[int, str]], schedules: Collection[str]
 ) -> Iterator[Doubled]:
-    """What comes twice. ``repeats`` say when, and by whom, a delivery was first enqueued again."""
+    """Find work enqueued twice. ``repeats`` maps a delivery to the time and producer of its first duplicate."""
     by_destination: dict[str, list[Accepted]] = defaultdict(list)
     for one in accepted:
         by_destination[one.to].append(one)
@@ -58,7 +58,7 @@ def _much(count: int, own: Sequence[Accepted]) -> bool:
 
 
 def _pairs(own: Iterable[Accepted]) -> Iterator[tuple[Accepted, Accepted]]:
-    """Two with equal payloads within seconds, and no third near them."""
+    """Yield pairs of deliveries with equal payloads, accepted seconds apart with no third one nearby."""
     by_payload: dict[str, list[Accepted]] = defaultdict(list)
     for one in own:
         if one.payload:
@@ -83,6 +83,6 @@ def _twins(pairs: Sequence[tuple[Accepted, Accepted]], schedules: Collection[str
 
 
 def _program(producer: str) -> str:
-    """A process by its host, since its number changes."""
+    """Strip the process ID from a producer name, because it changes on restart."""
     host, _, number = producer.rpartition(":")
     return host if host and number.isdigit() else producer

@@ -1,4 +1,4 @@
-"""One entry of a queue's log: something that happened to a job, in words that fit every queue."""
+"""A queue-independent representation of a log entry."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from typing import Final
 
 MAX_ENTRIES: Final = 500_000
-"""Most entries that are examined at once: they are held in memory, at about half a kilobyte each."""
+"""Maximum number of entries per run. Each takes about half a kilobyte of memory."""
 
 
 class Step(enum.StrEnum):
-    """What happened."""
+    """The stage of a job that a log entry records."""
 
     ENQUEUED = "enqueued"
     STARTED = "started"
@@ -22,25 +22,25 @@ class Step(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """What happened to a job. Times are Unix time in microseconds; '' and None are unknown."""
+    """One step in a job's history. Times are Unix microseconds; '' and None mean unknown."""
 
     at: int
     job: str
-    """The queue's own ID: what its budget of attempts hangs on."""
+    """The job ID, under which the queue counts attempts."""
     step: Step
     attempt: int | None = None
-    """Which attempt, from 1, as the queue counts."""
+    """The queue's attempt number, starting at 1."""
     event: str = ""
-    """The one thing that the job is about."""
+    """ID of the business event, such as an order ID."""
     destination: str = ""
-    """Whom it goes to: an address, a queue, a handler."""
+    """The URL, queue or handler that receives the job."""
     payload: str = ""
-    """Equal for equal payloads; never the payload itself."""
+    """Hash of the payload, never the payload itself."""
     producer: str = ""
-    """Who enqueued it."""
+    """The process or scheduler that enqueued the job."""
     release: str = ""
     replay_of: str = ""
-    """The job that this one repeats; its own ID where it was started anew."""
+    """ID of the job that this one replays, or its own ID if it was restarted."""
     max_attempts: int | None = None
     retry_at: int | None = None
     expires_at: int | None = None

@@ -1,7 +1,7 @@
-"""From a log's entries to deliveries, each with the budgets that were spent on it.
+"""Groups log entries into deliveries and their retry budgets.
 
-A *delivery* is what should take effect once: one event at one destination. A *job* is an ID of the queue's. A *budget*
-is a run of attempts that is counted from one: a new ID opens one, and so do a replay and a count that begins again.
+A *delivery* is one event at one destination, and should take effect once. A *job* is an ID assigned by the queue. A
+*budget* is a series of attempts numbered from 1. A new job ID, a replay or a counter reset starts a new budget.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from redrive.doctor.keys import is_specific, stem
 from redrive.domain.units import SECOND
 
 SUCCESSIONS: Final = 3
-"""Without an event ID, jobs are one delivery if so many of them began after the one before had failed."""
+"""Jobs without an event ID count as one delivery if this many started after their predecessor failed."""
 _LATE_US: Final = 60 * SECOND
-"""Hosts' clocks may differ by as much: a lower number soon after a higher one is an entry that came late."""
+"""Tolerated clock skew. Within it, a lower attempt number after a higher one is a late entry, not a reset."""
 _KINDS: Final = 5
-"""Where so many jobs an event succeeded, on average, the log's "events" are kinds of events."""
+"""If events average this many successful jobs, the event column holds event types rather than IDs."""
 
 
 class Opened(enum.StrEnum):
-    """What opened a budget."""
+    """The reason a budget was started."""
 
     FIRST = "first"
     NEW_ID = "new_id"
@@ -36,7 +36,7 @@ class Opened(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Budget:
-    """A run of attempts that is counted from one."""
+    """A series of attempts numbered from 1."""
 
     job: str
     opened: Opened
@@ -45,40 +45,40 @@ class Budget:
     highest: int
     """The highest number that the queue gave an attempt, or 0."""
     allowed: int | None
-    """Most attempts, if the log says so."""
+    """The attempt limit, if the log states one."""
     failed_at: int | None
     """When an attempt first failed."""
     delivered_at: int | None
 
     @property
     def at(self) -> int:
-        """When it was opened."""
+        """Time of the first entry."""
         return self.entries[0].at
 
     @property
     def ended_at(self) -> int:
-        """When something last happened."""
+        """Time of the last entry."""
         return self.entries[-1].at
 
     def first(self, field: str) -> str:
-        """The first entry's value that is not empty."""
+        """Return the first non-empty value of a field among the entries."""
         return next((value for entry in self.entries if (value := getattr(entry, field))), "")
 
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """What should take effect once."""
+    """One event at one destination, which should take effect once."""
 
     event: str
     destination: str
     budgets: tuple[Budget, ...]
-    """By time."""
+    """In chronological order."""
     inferred: bool = False
-    """Whether its jobs are taken for one delivery since each began when the one before had failed."""
+    """Whether the jobs were grouped by heuristics rather than by event ID and destination."""
 
     @property
     def attempts(self) -> int:
-        """On all budgets."""
+        """Total attempts across all budgets."""
         return sum(budget.attempts for budget in self.budgets)
 
     @property
@@ -113,7 +113,7 @@ class _Job:
 
 
 def deliveries(entries: Iterable[Entry]) -> tuple[list[Delivery], bool]:
-    """The deliveries of a log, and whether its events were left aside, since they name kinds of events."""
+    """Return the deliveries in a log, and whether the event column was ignored because it holds event types."""
     jobs = sorted(_jobs(entries), key=lambda job: job.at)
     kinds = _names_kinds(jobs)
     known = {(job.id, job.destination): job for job in jobs}
@@ -132,7 +132,7 @@ def deliveries(entries: Iterable[Entry]) -> tuple[list[Delivery], bool]:
 
 
 def _merged(groups: Iterable[list[_Job]]) -> Iterator[list[_Job]]:
-    """The same, with those as one whose names differ in a time or a random part, and which succeeded each other."""
+    """Merge groups that follow each other's failures and whose names differ only in a time or random part."""
     families: dict[tuple[str, ...], list[list[_Job]]] = defaultdict(list)
     for group in groups:
         job = group[0]
@@ -152,7 +152,7 @@ def _merged(groups: Iterable[list[_Job]]) -> Iterator[list[_Job]]:
 
 
 def _key(job: _Job) -> tuple[str, ...]:
-    """What jobs of one delivery have in common. Only event and destination together say so for certain."""
+    """Return the key that groups jobs into a delivery. Only event and destination together are conclusive."""
     if job.event and job.destination:
         return "event", job.event, job.destination
     if job.payload:
@@ -161,18 +161,18 @@ def _key(job: _Job) -> tuple[str, ...]:
 
 
 def _names_kinds(jobs: Sequence[_Job]) -> bool:
-    """Whether the log's events are like ``order.paid``, and not like ``order-42``."""
+    """Return whether the event column holds types (``order.paid``) rather than IDs (``order-42``)."""
     succeeded = [(job.event, job.destination) for job in jobs if job.event and job.delivered]
     return len(succeeded) >= 4 * _KINDS and len(succeeded) >= _KINDS * len(set(succeeded))
 
 
 def _repeats(job: _Job, parent: _Job) -> bool:
-    """Whether a job repeats the one that it came from: a task may also start others, or itself when it is done."""
+    """Return whether a job retries its parent. A task may also start other tasks, or itself after succeeding."""
     return job is not parent and job.payload == parent.payload and not parent.delivered
 
 
 def _succeed_each_other(jobs: Sequence[_Job], overlapping: bool) -> bool:
-    """Whether most of the jobs began after the one before had failed, which never succeeded."""
+    """Return whether most jobs started after the failure of a predecessor that never succeeded."""
     successions = sum(
         not before.delivered and before.failed_by(job.at) and (overlapping or before.ended_at <= job.at)
         for before, job in itertools.pairwise(jobs)
@@ -216,7 +216,7 @@ def _jobs(entries: Iterable[Entry]) -> Iterator[_Job]:
 
 
 def _runs(entries: Sequence[Entry]) -> Iterator[tuple[list[Entry], Opened]]:
-    """A job's entries, cut where its attempts are counted anew, and why."""
+    """Split a job's entries wherever the attempt count restarts. Yield each part with the reason."""
     run: list[Entry] = []
     why = Opened.FIRST
     seen: dict[tuple[Step, int], int] = {}
@@ -225,7 +225,7 @@ def _runs(entries: Sequence[Entry]) -> Iterator[tuple[list[Entry], Opened]]:
         number = entry.attempt or 0
         cut = None
         if run and entry.step is Step.ENQUEUED and entry.replay_of == entry.job:
-            # BullMQ puts a job that will be tried again back just so; then its attempt has no end of its own.
+            # BullMQ requeues an ordinary retry the same way, but then logs no end for the attempt.
             cut = Opened.REPLAYED if run[-1].step is not Step.STARTED else None
         elif 0 < number < highest and entry.step is not Step.ENQUEUED:
             before = seen.get((entry.step, number), entry.at)
@@ -247,7 +247,7 @@ def _budget(run: Sequence[Entry], opened: Opened) -> Budget:
     failures = [entry.at for entry in run if entry.step is Step.FAILED]
     successes = [entry.at for entry in run if entry.step is Step.DELIVERED]
     highest = max((entry.attempt or 0 for entry in run), default=0)
-    if not failures and highest > 1:  # the attempts before it failed, whether or not the log says so
+    if not failures and highest > 1:  # earlier attempts must have failed, even if they are not logged
         failures = [next(entry.at for entry in run if (entry.attempt or 0) > 1)]
     return Budget(
         job=run[0].job,

@@ -1,4 +1,4 @@
-"""Times and random parts in a job's ID: with them the same work has another ID each time, and a budget each time."""
+"""Detects timestamps and random parts in job IDs, which give the same work a new retry budget each time."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import Final
 
 _NEAR_US: Final = 2 * 86_400_000_000
-"""A number is taken for a time if it is one within two days of when the job was there."""
+"""A number counts as a timestamp if it is within two days of the job's own time."""
 _DATE_TIME: Final = re.compile(
     r"(?<!\d)20\d\d-?[01]\d-?[0-3]\d[T _-]?[0-2]\d[:.-]?[0-5]\d(?:[:.-]?[0-5]\d(?:[.,]\d{1,9})?)?"
     r"(?:Z|[+-]\d\d:?\d\d)?(?!\d)"
@@ -24,9 +24,9 @@ _WORDS: Final = {"T": "a time", "R": "a random part"}
 
 
 def stem(key: str, at: int) -> tuple[str, str]:
-    """A key with ``*`` for its times and random parts, and which there were: of ``T`` and ``R``.
+    """Replace a key's timestamps and random parts with ``*``. Also return the kinds found, as ``T`` and ``R``.
 
-    ``at`` is when the key was made: a number is a time only if it is near.
+    ``at`` is the key's creation time. A number counts as a timestamp only if it is close to ``at``.
     """
     found = ""
 
@@ -45,11 +45,11 @@ def stem(key: str, at: int) -> tuple[str, str]:
 
 
 def is_specific(text: str) -> bool:
-    """Whether what is left of a key still names one thing, as ``order-42-*`` does and ``send-mail-*`` does not."""
+    """Return whether a stemmed key still identifies one object, like ``order-42-*`` but not ``send-mail-*``."""
     return any(char.isdigit() for char in text)
 
 
 def difference(keys: Iterable[tuple[str, int]]) -> str:
-    """What most of some keys (each with its time) differ in, in words; '' if that cannot be told."""
+    """Describe how most of the keys differ, or return '' if unclear. Each key comes with its creation time."""
     ((_, kinds), count), *others = Counter(stem(key, at) for key, at in keys).most_common()
     return " and ".join(_WORDS[kind] for kind in reversed(kinds)) if count > 1 + len(others) else ""

@@ -1,4 +1,4 @@
-"""The ledger's own rows as entries of a log, so that the same rules look at redrive's own work."""
+"""Converts ledger rows to log entries, so that the same rules apply to redrive's own deliveries."""
 
 from __future__ import annotations
 
@@ -29,18 +29,18 @@ from redrive.ledger.tables import redrives
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Row, Tx
 
-_DEFAULT: Final = "default"  # the tenant of whoever has none
+_DEFAULT: Final = "default"  # the tenant used when none is given
 NEWEST: Final = 10_000
-"""Deliveries that are looked at."""
+"""Number of most recent deliveries to examine."""
 _ATTEMPTS: Final = 100_000
 _WAITING: Final = 10_000
 _PLANS: Final = 100
 _EMPTY: Final = frozenset(payload_hash("application/json", body) for body in (b"{}", b"null", b"[]"))
-"""Payloads that say nothing: work that has one is told apart by its key alone."""
+"""Hashes of empty payloads. Deliveries with these payloads are distinguished only by key."""
 
 
 def examine_ledger(ledger: Ledger) -> Diagnosis:
-    """What is wrong with a ledger's newest deliveries and plans, and with what waits there for a worker."""
+    """Diagnose the newest deliveries, recent replay plans, and deliveries that no worker can handle."""
     estimate = ledger.estimate()
 
     def query(tx: Tx) -> Diagnosis:
@@ -75,7 +75,7 @@ def _payload(digest: bytes) -> str:
 
 
 def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, Target]) -> Iterator[Entry]:
-    """What there is to examine; ``targets`` gets each destination, by the name that the entries have for it."""
+    """Yield log entries for the rows, and add each destination to ``targets`` under its label."""
     names = Names(tx)
     first = rows[-1][0]
     generations = {
@@ -96,10 +96,10 @@ def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, Target]) -> Iterato
     aged = {tuple(row) for row in tx.rows(sql("doctor_aged"), (first, NEWEST))}
     for seq, generation, number, at, outcome, category, flags in tx.rows(sql("doctor_attempts"), (first, _ATTEMPTS)):
         if flags & Flag.TOLD_TO_WAIT or (seq, generation) not in generations:
-            continue  # it costs no attempt; or there were too many to read
+            continue  # not counted as an attempt, or its generation is beyond the row limit
         most, deadline, _ = generations[seq, generation]
         late: dict[str, Any] = {}
-        if (seq, generation) in aged:  # the newest attempt comes first, and is the one that had no next
+        if (seq, generation) in aged:  # rows are newest first, so this is the final attempt
             aged.discard((seq, generation))
             late = {"retry_at": deadline, "expires_at": deadline}
         step = Step.DELIVERED if outcome in SUCCESS else Step.FAILED
@@ -108,7 +108,7 @@ def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, Target]) -> Iterato
 
 
 def _doubled(tx: Tx, rows: Sequence[Row]) -> Iterator[Suspect]:
-    """Work that two producers or two schedules take for theirs."""
+    """Find work that two producers or two schedules both enqueue."""
     names = Names(tx)
     accepted = [
         Accepted(seq, at, _label(names, handler, tenant, destination), key, _payload(payload))
@@ -123,7 +123,7 @@ def _doubled(tx: Tx, rows: Sequence[Row]) -> Iterator[Suspect]:
 
 
 def _unserved(tx: Tx, now: int) -> Iterator[Suspect]:
-    """Work that no running worker can handle."""
+    """Find work that no running worker can handle."""
     live = tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))
     served = {(handler, version) for routes, _ in live for handler, version in json.loads(routes)}
     for (route,) in tx.rows(sql("routes_waiting"), (ROUTES,)):
@@ -137,7 +137,7 @@ def _unserved(tx: Tx, now: int) -> Iterator[Suspect]:
 
 
 def _stuck(tx: Tx, now: int) -> Iterator[Suspect]:
-    """Plans that nobody goes on with, though deliveries wait for them."""
+    """Find stalled replay plans that still have dead letters to replay."""
     for view in redrives.listed(tx, limit=_PLANS):
         stuck = _why_stuck(view, now) if view.progress.to_go else None
         dead = tx.rows(sql("doctor_left"), (view.number,))[0][0] if stuck else 0
@@ -147,7 +147,7 @@ def _stuck(tx: Tx, now: int) -> Iterator[Suspect]:
 
 
 def _why_stuck(view: RedriveView, now: int) -> tuple[str, str] | None:
-    """Why, and what to run."""
+    """Return the reason a plan is stuck and a command to run, or None if it is not stuck."""
     approval_ended = view.state is State.HALTED and not view.may_resume(now)
     if approval_ended or view.standing(now) is State.EXPIRED:
         if now - view.expires_at >= DAY:

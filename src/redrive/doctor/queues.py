@@ -1,4 +1,4 @@
-"""What the rows of each queue's log mean. The formats are those that the queues and their usual tools write."""
+"""Converts the log formats of BullMQ, Celery, Sidekiq, SQS and their usual tools to entries."""
 
 from __future__ import annotations
 
@@ -30,16 +30,16 @@ COLUMNS: Final[Mapping[str, str]] = {
     "expires_at": "deadline",
     "error": "reason",
 }
-"""The documented columns, each with the other names that it may have."""
+"""The documented columns and their aliases."""
 _NAMES: Final = {column: (plain(column), *others.split()) for column, others in COLUMNS.items()}
 _LOOKED: Final = 1_000
-"""So many rows are looked at to tell whose log it is."""
+"""Number of rows sampled to detect the log format."""
 _SHORTEST: Final = 10
-"""No entry has fewer bytes: it has a time and an ID."""
+"""Minimum size of an entry in bytes: a time and an ID."""
 
 
 class Queue(enum.StrEnum):
-    """Whose log it is."""
+    """A log format."""
 
     COLUMNS = "columns"
     BULLMQ = "bullmq"
@@ -50,18 +50,18 @@ class Queue(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Reader:
-    """Reads a log. What it is told cannot be seen in the log itself."""
+    """A log reader, with the options that cannot be inferred from the log."""
 
     queue: Queue | None = None
-    """None tells it by the columns."""
+    """The log format, or None to detect it from the columns."""
     columns: Mapping[str, str] = field(default_factory=dict)
-    """Documented columns by the names that the log has for them."""
+    """Maps documented column names to the names used in the log."""
     day_first: bool | None = None
     notes: list[str] = field(default_factory=list)
-    """What was passed over, once it has read."""
+    """Descriptions of the input skipped while reading."""
 
     def entries(self, data: bytes) -> list[Entry]:
-        """A file's entries. Raises :class:`InvalidInput`, which names the line, for what cannot be read."""
+        """Parse a file into entries. Raises :class:`InvalidInput`, naming the line, for invalid input."""
         theirs = {plain(name): plain(column) for column, name in self.columns.items()}
         if unknown := [column for column in self.columns if column not in COLUMNS]:
             raise InvalidInput(
@@ -76,7 +76,7 @@ class Reader:
             raise InvalidInput("the file names columns, and has no entries", param="from")
         queue = self.queue or (Queue.COLUMNS if theirs else _queue_of(first))
         if queue is Queue.COLUMNS and len(data) > _SHORTEST * MAX_ENTRIES:
-            # Each row is an entry, and to count them takes far less time than to find out what they say.
+            # Each row is one entry, and counting rows is much faster than parsing them.
             _check_count(sum(1 for _ in itertools.islice(read(data, known, []), MAX_ENTRIES + 1)))
         found: list[Entry] = []
         passed: list[str] = []
@@ -118,7 +118,7 @@ def _queue_of(rows: Iterable[Row]) -> Queue:
 
 
 class _Maker:
-    """Makes the entries of one row: what they have in common is said once. Those without a time are left out."""
+    """Builds the entries of one row from their shared fields."""
 
     def __init__(self, row: Row, day_first: bool | None, job: str, **common: Any) -> None:
         self._row, self._day_first = row, day_first
@@ -127,17 +127,17 @@ class _Maker:
         self.made: list[Entry] = []
 
     def at(self, *names: str) -> int | None:
-        """The time in the first of these columns."""
+        """Parse the time in the first non-empty column of ``names``."""
         return instant(self._row.get(*names), self._row.place, day_first=self._day_first)
 
     def add(self, at: int | None, step: Step, attempt: int | None = None, **more: Any) -> None:
-        """An entry, if it has a time."""
+        """Add an entry, unless ``at`` is None."""
         if at is not None:
             self.made.append(Entry(at, step=step, attempt=attempt or None, **{**self._common, **more}))
 
 
 def _due(row: Row, day_first: bool | None, *names: str) -> int | None:
-    """When something is to come; None for never."""
+    """Parse a due time or expiry time. None means never."""
     return deadline(row.get(*names), row.place, day_first=day_first)
 
 
@@ -151,7 +151,7 @@ def _columns(row: Row, day_first: bool | None) -> list[Entry]:
             raise
         at = None
     if at is None and not job:
-        return []  # a sum, a unit, a remark: not an entry
+        return []  # a row of totals, units or remarks
     if at is None or not job:
         raise InvalidInput(f"{row.place} has no {'time' if job else 'id'}", param="from")
     what = row.get(*_NAMES["what"])
@@ -170,7 +170,7 @@ def _columns(row: Row, day_first: bool | None) -> list[Entry]:
 
 
 def _bullmq(row: Row, day_first: bool | None) -> list[Entry]:
-    """Jobs as ``job.toJSON()`` writes them, and lines of ``QueueEvents``."""
+    """Read a job in ``job.toJSON()`` format, or a ``QueueEvents`` line."""
     event = row.text("event", "type")
     job = row.text("jobid") or ("" if event else row.text("id"))
     if not job:
@@ -195,10 +195,10 @@ def _bullmq(row: Row, day_first: bool | None) -> list[Entry]:
     if ended is None:
         make.add(make.at("processedon"), Step.FAILED if tried else Step.STARTED, tried)
         return make.made
-    # A job that succeeded at last may keep the reason of an earlier failure: each failure leaves a trace.
+    # A job that eventually succeeded may keep an earlier failure reason, so count the stack traces (one per failure).
     traces = parsed(row.get("stacktrace"))
     failed = bool(row.get("failedreason")) and row.get("returnvalue") in (None, "null")
-    most = number(options.get("stacktracelimit"))  # only the last so many are kept
+    most = number(options.get("stacktracelimit"))  # BullMQ keeps at most this many traces
     kept = tried if most is None or tried is None else min(most, tried)
     failed = failed and not (isinstance(traces, list) and kept is not None and len(traces) < kept)
     make.add(ended, Step.FAILED if failed else Step.DELIVERED, tried, **({} if failed else {"error": ""}))
@@ -216,10 +216,10 @@ _BULLMQ_EVENTS: Final = {
 
 def _bullmq_event(row: Row, make: _Maker, event: str, tried: int | None) -> list[Entry]:
     at = make.at("timestamp", "time", "ts")
-    if at is None and (stamp := row.text("id").partition("-")[0]):  # the ID of a stream's entry begins with its time
+    if at is None and (stamp := row.text("id").partition("-")[0]):  # a stream entry's ID starts with its time
         at = instant(stamp, row.place)
     if event in _BULLMQ_EVENTS:
-        # A job that waits again after it had failed for good was started anew by hand.
+        # A finished job that is waiting again was retried manually.
         again = event == "waiting" and row.text("prev") in ("failed", "completed")
         more = {"replay_of": make.job} if again else {}
         make.add(at, _BULLMQ_EVENTS[event], tried, **more)
@@ -227,7 +227,7 @@ def _bullmq_event(row: Row, make: _Maker, event: str, tried: int | None) -> list
 
 
 def _celery(row: Row, day_first: bool | None) -> list[Entry]:
-    """Task events, the tasks of Flower, and the results that django-celery-results keeps."""
+    """Read a Celery task event, a Flower task or a django-celery-results row."""
     job = row.text("uuid", "taskid")
     if not job:
         return []
@@ -250,8 +250,8 @@ def _celery(row: Row, day_first: bool | None) -> list[Entry]:
     if kind.startswith("task-"):
         at = make.at("timestamp")
         if kind == "task-sent":
-            make.add(at, Step.ENQUEUED, producer=row.text("hostname").rpartition("@")[2])  # of gen<pid>@host
-        elif kind == "task-received":  # not task-started: it has no number
+            make.add(at, Step.ENQUEUED, producer=row.text("hostname").rpartition("@")[2])  # gen<pid>@host
+        elif kind == "task-received":  # task-started has no attempt number
             make.add(at, Step.STARTED, attempt)
         elif kind in ("task-retried", "task-failed"):
             make.add(at, Step.FAILED)
@@ -269,7 +269,7 @@ def _celery(row: Row, day_first: bool | None) -> list[Entry]:
 
 
 _RAISED: Final = re.compile(r"(\w{1,80})\(")
-"""The names in ``Retry(Retry(...), ConnectionError('refused'), 180)``."""
+"""Matches the exception names in ``Retry(Retry(...), ConnectionError('refused'), 180)``."""
 
 
 def _called(row: Row, what: str) -> str:
@@ -278,7 +278,7 @@ def _called(row: Row, what: str) -> str:
 
 
 def _sidekiq(row: Row, day_first: bool | None) -> list[Entry]:
-    """Jobs as they are in Redis (the dead set, the retry set), and Sidekiq's log in JSON."""
+    """Read a job from Sidekiq's dead set or retry set, or a line of its JSON log."""
     context = row.inner("ctx")
     source = context if context.cells else row
     wrapped = _active_job(row)
@@ -307,7 +307,7 @@ def _sidekiq(row: Row, day_first: bool | None) -> list[Entry]:
 
 
 def _active_job(row: Row) -> Row:
-    """What Active Job has wrapped: its own ID stays the same where Sidekiq's changes with each of its retries."""
+    """Unwrap an Active Job job. Its ID is stable, whereas Sidekiq's changes on each Active Job retry."""
     arguments = parsed(row.get("args"))
     if "ActiveJob" in row.text("class") and isinstance(arguments, list) and arguments:
         return Row(row.place, {"it": arguments[0]}).inner("it")
@@ -315,7 +315,7 @@ def _active_job(row: Row) -> Row:
 
 
 def _sqs(row: Row, day_first: bool | None) -> list[Entry]:
-    """Messages as ``receive-message`` and Lambda show them; each row is one receipt."""
+    """Read a message in ``receive-message`` or Lambda format. Each row is one receipt."""
     job = row.text("messageid")
     if not job:
         return []
@@ -328,7 +328,7 @@ def _sqs(row: Row, day_first: bool | None) -> list[Entry]:
         day_first,
         job,
         destination=every.text("eventsourcearn", "queueurl", "queue").replace("/", ":").rpartition(":")[2],
-        # What SNS wraps comes with another time and signature each time.
+        # Ignore the SNS envelope, whose timestamp and signature differ each time.
         payload=digest(body.get("message") if body.get("topicarn") else every.get("body")),
         producer=every.text("senderid"),
     )
@@ -368,4 +368,4 @@ _OTHERS: Final = """
     attemptsmade processedon finishedon failedreason opts
 """
 _KNOWN: Final = frozenset(_OTHERS.split()).union(*_NAMES.values())
-"""Columns by which the head of a CSV file is found."""
+"""Column names used to locate a CSV header."""

@@ -1,4 +1,4 @@
-"""Reads a log as people save it: CSV with any separator, JSON Lines, or one JSON document, in any usual encoding."""
+"""Reads CSV, JSON Lines or a JSON document, detecting the separator and encoding."""
 
 from __future__ import annotations
 
@@ -16,46 +16,46 @@ from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput
 
 MAX_BYTES: Final = 100 * 1024 * 1024
-"""Largest file that is read."""
+"""Maximum file size."""
 _SEPARATORS: Final = ",;\t|"
 _HEAD: Final = 50
-"""The names of the columns stand in one of so many lines."""
+"""Number of lines searched for the CSV header."""
 _NO_NAME: Final = frozenset('{":')
-"""What no column's name has, and JSON has."""
+"""Characters that occur in JSON but not in column names."""
 _LOG_HEAD: Final = 20_000
-"""Within so many characters JSON begins, where something else stands before it."""
+"""Number of characters searched for the start of JSON after leading text."""
 _LISTS: Final = ("messages", "records", "tasks", "jobs", "items")
-"""Names under which a document holds its list: SQS, Lambda, Flower, and what people write."""
+"""Keys under which SQS, Lambda, Flower and custom exports store the list of entries."""
 _OWN: Final = frozenset(("id", "jobid", "messageid", "uuid", "jid", "time", "timestamp"))
-"""What an entry has, and a document that holds a list of them has not."""
+"""Keys that distinguish an entry from a document that wraps a list of entries."""
 _BETWEEN: Final = re.compile(r"[\s,\x1e\]]*")
 _OBJECT: Final = re.compile(r'\{\s*"')
 _FENCE: Final = re.compile(r"^[ \t]*```[^{[\n]*$", re.MULTILINE)
-"""What stands before and after a log on a page in Markdown."""
+"""A Markdown code fence around a pasted log."""
 _LIST: Final = re.compile(r"\[\s*(?=\{)")
-"""How a list of entries begins."""
+"""The start of a JSON array of objects."""
 _PACKED: Final = {
     b"\x1f\x8b": "compressed",
     b"\x28\xb5\x2f\xfd": "compressed",
     b"PK\x03\x04": "a spreadsheet or an archive",
     b"\xd0\xcf\x11\xe0": "a spreadsheet",
 }
-"""How files begin that are no text: gzip, zstd, XLSX and ZIP, XLS."""
+"""Magic numbers of binary formats: gzip, zstd, XLSX and ZIP, XLS."""
 _CELL_LINES: Final = 10
-"""So many lines of a cell are looked at."""
+"""Number of lines inspected in a multi-line cell."""
 _DECODER: Final = json.JSONDecoder()
 
 
 @dataclass(slots=True)
 class Row:
-    """A line or an object, with its names as :func:`plain` writes them."""
+    """A CSV row or JSON object, with names normalized by :func:`plain`."""
 
     place: str
-    """Where it stands, for people: ``line 7``, or ``entry 7`` of a list."""
+    """Location for error messages, such as ``line 7`` or ``entry 7``."""
     cells: dict[str, Any]
 
     def get(self, *names: str) -> Any:
-        """The first of these that has a value; None if none has."""
+        """Return the first non-empty value among the named columns, or None."""
         for name in names:
             value = self.cells.get(name)
             if value is not None and value != "":
@@ -63,33 +63,33 @@ class Row:
         return None
 
     def text(self, *names: str) -> str:
-        """As text; a value that is no text is written as JSON."""
+        """Return the first non-empty value as text, encoding non-strings as JSON."""
         value = self.get(*names)
         if value is None:
             return ""
         return value.strip() if isinstance(value, str) else json.dumps(value, sort_keys=True)
 
     def inner(self, *names: str) -> Row:
-        """The object that a cell holds, also as JSON text; an empty one if it holds none."""
+        """Return a cell's nested object as a row, parsing JSON text. The row is empty if there is no object."""
         value = parsed(self.get(*names))
         return Row(self.place, named(value) if isinstance(value, dict) else {})
 
 
 @functools.lru_cache(maxsize=4096)
 def plain(name: object) -> str:
-    """A column's name without case, white space and punctuation: ``Message ID`` and ``message_id`` are one."""
+    """Normalize a column name, so that ``Message ID`` and ``message_id`` compare equal."""
     return re.sub(r"[\W_]+", "", str(name)).lower()
 
 
 def named(document: Mapping[Any, Any]) -> dict[str, Any]:
-    """An object's values by their plain names."""
+    """Normalize the keys of an object."""
     return {plain(name): value for name, value in document.items()}
 
 
 def read(data: bytes, known: Collection[str], notes: list[str]) -> Iterator[Row]:
-    """The rows of a file. ``known`` are the plain names of columns, by which a CSV file's head is found.
+    """Read a file's rows. ``known`` holds the normalized column names that identify a CSV header.
 
-    What was passed over is added to ``notes``. Raises :class:`InvalidInput` for what is neither CSV nor JSON.
+    Skipped input is reported in ``notes``. Raises :class:`InvalidInput` if the file is neither CSV nor JSON.
     """
     for mark, kind in _PACKED.items():
         if data.startswith(mark):
@@ -114,24 +114,23 @@ def read(data: bytes, known: Collection[str], notes: list[str]) -> Iterator[Row]
 def _text(data: bytes) -> str:
     data = as_utf8(data)
     head = data[:1000]
-    for encoding, zeros in (("utf-16-le", head[1::2]), ("utf-16-be", head[::2])):  # without its mark
+    for encoding, zeros in (("utf-16-le", head[1::2]), ("utf-16-be", head[::2])):  # no byte order mark
         if 2 * zeros.count(0) > len(zeros):
             return data.decode(encoding, "replace")
     try:
         return data.decode()
     except UnicodeDecodeError:
-        return data.decode("cp1252", "replace")  # what Excel calls "CSV"
+        return data.decode("cp1252", "replace")  # Excel's default CSV encoding
 
 
 @dataclass(frozen=True, slots=True)
 class _Head:
-    """Where a CSV file names its columns."""
+    """A candidate CSV header."""
 
     known: int
-    """How many of them are known."""
+    """Number of recognised column names."""
     separator: str
     line: int
-    """The number of its line."""
     cells: list[str]
 
 
@@ -158,7 +157,7 @@ def _csv(text: str, head: _Head, notes: list[str]) -> Iterator[Row]:
     for line, cells in _cells(lines, head.separator, head.line, len(names)):
         if cells == head.cells or not "".join(cells).strip():
             continue
-        if line == len(lines) and len(cells) < shortest:  # nor has it a line end
+        if line == len(lines) and len(cells) < shortest:  # too few cells and no trailing newline
             notes.append(f"line {line} was passed over: the file ends within it, as if it was cut off")
             return
         shortest = min(shortest or len(cells), len(cells))
@@ -168,11 +167,10 @@ def _csv(text: str, head: _Head, notes: list[str]) -> Iterator[Row]:
 def _cells(
     lines: Sequence[str], separator: str, at: int = 0, width: int = sys.maxsize
 ) -> Iterator[tuple[int, list[str]]]:
-    """The rows after line ``at``, each with the number of the line that it ends on.
+    """Yield the rows after line ``at``, each with the number of its last line.
 
-    Quotes may hold a cell together over several lines. But many logs quote nothing, and there a quote that begins a
-    cell is text: no other one ends it, or the lines up to that are rows of ``width`` cells themselves. Then its line is
-    a row.
+    A quoted cell may span lines, but many logs do not quote at all. An opening quote is therefore treated as text if it
+    is never closed, or if the lines it would enclose are themselves rows of ``width`` cells.
     """
 
     def read() -> Iterator[list[str]]:
@@ -204,9 +202,9 @@ def _cells(
 
 
 def _are_rows(lines: Sequence[str], separator: str, width: int) -> bool:
-    """Whether each of these lines is a row by itself: it has all cells, and a time where the first one has one.
+    """Return whether each line is a complete row, with a time in the same column as the first line.
 
-    Separators alone do not tell: a statement in SQL has as many.
+    Counting separators is not enough, because a multi-line SQL statement can contain as many.
     """
     filled = [line for line in lines if line.strip(f" {separator}")]
     if len(filled) < 2 or any(line.count(separator) < width - 1 for line in filled):
@@ -217,13 +215,13 @@ def _are_rows(lines: Sequence[str], separator: str, width: int) -> bool:
 
 
 def _alone(line: str, separator: str, width: int) -> list[str]:
-    """The cells of a line that is a row by itself."""
+    """Split a single line into cells."""
     cells = next(csv.reader([line], delimiter=separator), [])
     return cells if len(cells) >= width else line.split(separator)
 
 
 def _json(text: str, notes: list[str]) -> Iterator[Row]:
-    """Documents one after the other, on lines of their own or not; lines between them that are none are passed over."""
+    """Read consecutive JSON documents, with or without newlines between them. Skip lines that are not JSON."""
     text = _FENCE.sub("", text)
     at, line, counted = _after(text, 0), 1, 0
     found = broken = 0
@@ -233,12 +231,12 @@ def _json(text: str, notes: list[str]) -> Iterator[Row]:
         try:
             document, end = _DECODER.raw_decode(text, at)
         except (ValueError, RecursionError):
-            if begun := _LIST.match(text, at):  # it has no end, or something else between its entries: they are read
+            if begun := _LIST.match(text, at):  # a truncated or malformed array: read its items one by one
                 at, in_list = begun.end(), True
                 continue
             end = text.find("\n", at)
             begin = text.find("{", at + 1, end if end >= 0 else len(text))
-            if text[at] != "{" and begin >= 0:  # after a time or a host's name, as some collectors write it
+            if text[at] != "{" and begin >= 0:  # some collectors prefix a time or host name
                 at = begin
                 continue
             broken += 1
@@ -282,7 +280,7 @@ def _objects(document: Any) -> Iterator[dict[str, Any]]:
                 return
         values = list(document.values())
         if values and all(isinstance(value, dict) for value in values) and "ctx" not in cells:
-            for value in values:  # tasks by their IDs
+            for value in values:  # tasks keyed by ID
                 yield from _objects(value)
             return
         yield cells

@@ -1,4 +1,4 @@
-"""What is wrong with a delivery, or with all that goes to one destination: pure rules, with evidence and advice."""
+"""Pure rules that detect problems with a delivery or destination, with evidence and advice."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ from redrive.doctor.keys import difference
 from redrive.domain.units import SECOND
 
 UNSTATED: Final = 26
-"""The budget where neither the log nor its attempts say one: Sidekiq's, the largest default of a common queue."""
+"""Attempt limit assumed if the log shows none. This is Sidekiq's default, the largest among common queues."""
 EXCESS: Final = 5
-"""Fewer attempts beyond a budget are no finding: brokers deliver now and then twice."""
+"""Minimum number of excess attempts to report, because brokers occasionally deliver twice."""
 MANY: Final = 5
-"""So many deliveries say something about a destination."""
+"""Minimum number of deliveries for a finding about a destination."""
 _SHOWN: Final = 2
 TWINS_US: Final = 5 * SECOND
-"""What comes twice within it came at once, ..."""
+"""Maximum gap between two enqueues that count as a simultaneous pair."""
 APART_US: Final = 30 * SECOND
-"""... if nothing like it came so soon before or after."""
+"""Minimum gap between a simultaneous pair and any other enqueue of the same work."""
 
 
 class Rule(enum.StrEnum):
-    """What can be found."""
+    """The kinds of finding."""
 
     ATTEMPTS_RISE = "attempts_rise"
     SEVERAL_IDS = "several_ids"
@@ -54,32 +54,32 @@ ADVICE: Final = {
     Rule.NO_WORKER: "start a worker that has this handler, or cancel what waits for it",
     Rule.STUCK_PLAN: "redrive plan show says more: approve it, resume it, end it, or plan its deliveries anew",
 }
-"""What to do."""
+"""Default advice for each rule."""
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """What is wrong, and how that shows."""
+    """A detected problem and its evidence."""
 
     rule: Rule
     evidence: str
     command: str = ""
-    """What helps, where that is a command of redrive."""
+    """A suggested redrive command, or ''."""
 
     @property
     def advice(self) -> str:
-        """What to do: the command, or else in words."""
+        """The suggested command, or else the rule's default advice."""
         return self.command or ADVICE[self.rule]
 
 
 def limit_of(delivery: Delivery) -> int:
-    """The attempts that one budget of a delivery has: as the log says, else as its attempts were numbered."""
+    """Return the attempt limit per budget: the stated limit, or else the highest attempt number."""
     stated = max((budget.allowed or 0 for budget in delivery.budgets), default=0)
     return stated or max(budget.highest for budget in delivery.budgets) or UNSTATED
 
 
 def findings_of(delivery: Delivery) -> tuple[Finding, ...]:
-    """What is wrong with one delivery."""
+    """Apply the per-delivery rules."""
     return tuple(Finding(rule, evidence) for rule, look in _OF_ONE.items() if (evidence := look(delivery)) is not None)
 
 
@@ -96,7 +96,7 @@ def _several_ids(delivery: Delivery) -> str | None:
     opening = [one for one in delivery.budgets if one.opened in (Opened.FIRST, Opened.NEW_ID)]
     producers = {budget.first("producer") for budget in opening}
     if len(opening) < 2 or len(opening) == len(producers):
-        return None  # each from another producer: that is the finding
+        return None  # one ID per producer is reported as TWO_PRODUCERS
     events = [budget.first("event") for budget in opening]
     minted = events if len(set(events)) > 1 else [budget.job for budget in opening]
     named = [(name, budget.at) for name, budget in zip(minted, opening, strict=True)]
@@ -155,7 +155,7 @@ _OF_ONE: Final[dict[Rule, Callable[[Delivery], str | None]]] = {
 
 
 def findings_of_destinations(deliveries: Sequence[Delivery]) -> Iterator[tuple[list[Delivery], Finding]]:
-    """What is wrong with all that goes to one destination, each with the deliveries that show it."""
+    """Apply the per-destination rules. Yield each finding with the affected deliveries."""
     by_destination: dict[str, list[Delivery]] = defaultdict(list)
     for delivery in deliveries:
         by_destination[delivery.destination].append(delivery)
@@ -179,12 +179,12 @@ def findings_of_destinations(deliveries: Sequence[Delivery]) -> Iterator[tuple[l
 
 
 def shows_successes(deliveries: Iterable[Delivery]) -> bool:
-    """Whether any retry succeeded. If none did, the log may hold what failed alone, as a dead set does."""
+    """Return whether any retry succeeded. If none did, the log may hold only failures, as a dead set does."""
     return any(delivery.delivered and delivery.attempts > 1 for delivery in deliveries)
 
 
 def _is_over(delivery: Delivery, others: Iterable[Delivery]) -> bool:
-    """Whether nothing more can be expected: its budget is spent, or it has been quiet for longer than its delays."""
+    """Return whether retries have ended: the budget is spent, or the job has been idle far beyond its delays."""
     last = delivery.budgets[-1]
     if last.allowed is not None:
         return last.attempts >= last.allowed
@@ -194,7 +194,7 @@ def _is_over(delivery: Delivery, others: Iterable[Delivery]) -> bool:
 
 
 def _double_schedules(deliveries: Sequence[Delivery]) -> Iterator[tuple[list[Delivery], Finding]]:
-    """Two schedulers that each start the same job: without an event ID, it comes in pairs from two producers."""
+    """Detect duplicate schedulers: jobs without an event ID that arrive in pairs from two producers."""
     by_work: dict[tuple[str, str], list[Budget]] = defaultdict(list)
     whole: dict[int, Delivery] = {}
     for delivery in deliveries:
@@ -219,10 +219,10 @@ def _double_schedules(deliveries: Sequence[Delivery]) -> Iterator[tuple[list[Del
 
 
 def clock(us: int) -> str:
-    """An instant, to the second."""
+    """Format Unix microseconds as a UTC time, to the second."""
     return datetime.fromtimestamp(us // SECOND, UTC).strftime("%Y-%m-%d %H:%M:%SZ")
 
 
 def some(names: Sequence[str]) -> str:
-    """The first names, and how many more there are."""
+    """Join the first few names and append a count of the rest."""
     return ", ".join(names[:_SHOWN]) + (f" and {len(names) - _SHOWN:,} more" if len(names) > _SHOWN else "")

@@ -1,4 +1,4 @@
-"""The history of a delivery for people: each budget with what opened it, and the attempts on it."""
+"""Formats a delivery's history: each retry budget, its cause and its attempts."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from redrive.doctor.history import Budget, Delivery, Opened
 
 _FIRST: Final = 3
 _LAST: Final = 1
-"""Of many budgets, and of many attempts on one, so many are shown."""
+"""Long lists of budgets or attempts show only the first ``_FIRST`` and the last ``_LAST`` items."""
 
 Line = tuple[int | None, str]
 
 
 def timeline(delivery: Delivery) -> Iterator[Line]:
-    """Lines with their times in microseconds; a line without one stands for what is left out."""
+    """Yield (time in microseconds, text) lines. A line without a time marks omitted items."""
     budgets = delivery.budgets
     left_out = len(budgets) - _FIRST - _LAST
     for number, budget in enumerate(budgets):

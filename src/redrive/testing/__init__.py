@@ -1,7 +1,6 @@
-"""For tests of applications: ``Sandbox`` runs their handlers on a ledger and by a clock of the test's own.
+"""Test utilities. ``Sandbox`` runs an application's handlers against a temporary ledger and a manual clock.
 
-The other modules are for tests and demos of redrive itself: a receiver that keeps evidence, and a checker that joins
-it to the ledger. Nothing here is used by a worker.
+The recording receiver and the offline checker serve redrive's own tests and demos. Workers do not use this package.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ _HOME = {"Clock": "clock", "Inbox": "inbox"}
 
 
 def __getattr__(name: str) -> object:
-    # On first use, so that pytest's plugin loads no engine in a run without such a test.
+    # Import lazily, so that the pytest plugin loads the engine only if a test needs it.
     if name not in __all__:
         raise AttributeError(f"module 'redrive.testing' has no attribute {name!r}")
     from importlib import import_module

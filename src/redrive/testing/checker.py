@@ -1,30 +1,26 @@
-"""The offline checker: producer, ledger and oracle joined, and the contract held against all three.
+"""Offline checker that verifies the delivery guarantees against the producer log, ledger and receiver log.
 
-It runs after the fact, and takes no part of the engine's own reading or verifying code::
+It shares no reading or verification code with the engine::
 
     report = check("producer.jsonl", "redrive.db", "receiver.jsonl")
     assert report.ok, report
 
-The rules, and what each turns red on:
+Each rule reports one kind of violation:
 
-====================== ==========================================================================================
-rule                   what is wrong
-====================== ==========================================================================================
-``lost``               acknowledged, and not exactly once on the ledger in a disposition
-``unexpected``         the oracle or the ledger has a delivery that nobody tried to hand over
-``write_ahead``        an attempt was seen without, or before, its reservation, or more than once
-``over_budget``        more attempts than granted, or one that started at or after the deadline
-``gaps``               attempts of a generation are not numbered 1..k, or were seen under another number
-``fence``              fences do not grow, two leases at once, or an old fence was used after a newer one
-``terminal``           something followed an end
-``early``              a start before it was due, or a delay outside what policy and Retry-After allow
-``untrue``             delivered without a success at the oracle, or a plain success recorded as a failure
-``unexplained``        more successes than 1 + the attempts recorded unknown or late, in one generation
-``altered``            bytes differ between attempts, payload and producer, or a signature is bad
-``dead_letter``        not exactly one for each generation that ended badly, or it says something else
-``fold``               the state row is not what the entries add up to
-``overdue``            something should have happened by now (after a drain: is not at its end)
-====================== ==========================================================================================
+- ``lost``: an acknowledged delivery is missing from the ledger or has no valid state.
+- ``unexpected``: the receiver or ledger has a delivery that no producer submitted.
+- ``write_ahead``: an attempt was observed without its reservation, before it, or more than once.
+- ``over_budget``: too many attempts were made, or one started at or after the deadline.
+- ``gaps``: a generation's attempts are not numbered 1..k, or were observed under another number.
+- ``fence``: fencing tokens do not increase, leases overlap, or a stale token was used.
+- ``terminal``: a generation has activity after its terminal state.
+- ``early``: an attempt started before it was due, or a delay violates the policy or Retry-After.
+- ``untrue``: the ledger and the receiver disagree on whether an attempt succeeded.
+- ``unexplained``: a generation has more successes than 1 plus its unknown or late attempts.
+- ``altered``: the produced, stored and received payloads differ, or a signature is invalid.
+- ``dead_letter``: a failed generation does not have exactly one matching dead letter.
+- ``fold``: the state row does not match the state computed from the history.
+- ``overdue``: a delivery is overdue, or is unfinished after a drain.
 """
 
 from __future__ import annotations
@@ -70,11 +66,11 @@ _LISTED: Final = 40
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One broken rule."""
+    """One rule violation."""
 
     rule: str
     delivery: str
-    """``dlv_...``."""
+    """The delivery ID (``dlv_...``)."""
     message: str
 
     def __str__(self) -> str:
@@ -83,7 +79,7 @@ class Problem:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What the three logs say together."""
+    """The totals and rule violations found by :func:`check`."""
 
     counts: Mapping[str, int]
     problems: tuple[Problem, ...]
@@ -94,7 +90,7 @@ class Report:
         return not self.problems
 
     def summary(self) -> dict[str, int]:
-        """The counts of what happened, then the number of problems by rule (0 where it holds)."""
+        """Return the totals, followed by the number of violations of each rule."""
         broken = Counter(problem.rule for problem in self.problems)
         return {**self.counts, **{rule: broken[rule] for rule in RULES}}
 
@@ -112,12 +108,17 @@ def check(
     drained: bool = True,
     grace_s: float = 5.0,
 ) -> Report:
-    """Join the logs. Each is a file of JSON lines or its objects; :mod:`redrive.testing.evidence` describes them.
-    The ledger is a SQLite file or a ``postgresql://`` URL.
+    """Cross-check the logs against the ledger.
 
-    Python jobs are held to the oracle's rules only where ``effects`` is given. ``drained`` says that work ran until
-    idle: everything is then terminal or held. Otherwise nothing may be overdue by more than ``grace_s``, which is to
-    cover a lease and a round of the reaper.
+    Each log is a JSON Lines file or an iterable of its objects; see :mod:`redrive.testing.evidence`.
+
+    Args:
+        producer_log: The work that producers submitted and had acknowledged.
+        ledger_at: A SQLite file or a ``postgresql://`` URL.
+        requests: The receiver's log.
+        effects: The handlers' log. Without it, Python jobs are exempt from rules that need outside evidence.
+        drained: Whether workers ran until idle, so that every delivery must be terminal or held.
+        grace_s: Seconds by which a delivery may be overdue. Allow for one lease and one reaper interval.
     """
     ledger = read_ledger(ledger_at)
     seen, steps = read_lines(requests), read_lines(effects if effects is not None else ())

@@ -1,4 +1,4 @@
-"""A clock that stands still until a test moves it."""
+"""A manual clock for tests."""
 
 from __future__ import annotations
 
@@ -9,24 +9,36 @@ from redrive.domain.values import duration_us
 
 
 class Clock:
-    """Ledger time in a test. It begins at ``start``, by default now, and never runs backwards."""
+    """A ledger clock that moves only when the test advances it, and never runs backwards.
+
+    Args:
+        start: The initial time. Defaults to now.
+    """
 
     def __init__(self, start: datetime | None = None) -> None:
         self._us = time.time_ns() // 1000 if start is None else round(start.timestamp() * 1e6)
 
     def __call__(self) -> int:
-        """Microseconds UTC, as a ledger asks for them."""
+        """Return the clock's time in Unix microseconds."""
         return self._us
 
     @property
     def now(self) -> datetime:
-        """The same, as an aware datetime."""
+        """The clock's time as a UTC datetime."""
         return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=self._us)
 
     def advance(self, by: float | timedelta | str) -> None:
-        """Move on by seconds, a timedelta, or text such as ``"5m"``."""
+        """Move the clock forward.
+
+        Args:
+            by: Seconds, a timedelta, or a duration such as ``"5m"``.
+        """
         self._us += duration_us(by, "by")
 
     def reach(self, at_us: int) -> None:
-        """Move on to an instant in microseconds UTC, unless it has passed."""
+        """Move the clock forward to a given time. Do nothing if that time has passed.
+
+        Args:
+            at_us: The time in Unix microseconds.
+        """
         self._us = max(self._us, at_us)

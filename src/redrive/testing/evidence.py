@@ -1,13 +1,13 @@
-"""The three logs that the offline checker joins, read into plain rows.
+"""Reads the offline checker's three sources into plain rows.
 
-The **producer's log** is JSON lines (:class:`ProducerLog` writes them): ``tried`` before a call that should
-accept work, ``acknowledged`` after it returned. A call without its acknowledgement may or may not have happened.
+The **producer log** (:class:`ProducerLog`) has a ``tried`` line before each enqueue or publish call, and an
+``acknowledged`` line after it returns. An unacknowledged call may or may not have committed.
 
-The **ledger** is read in one read-only transaction, by SQL of the checker's own: nothing of the engine's reading code
-takes part, so that the two can disagree.
+The **ledger** is read in one read-only transaction with the checker's own SQL, so that a bug in the engine's queries
+cannot hide itself.
 
-The **oracle** is the receiver's log (:class:`redrive.testing.receiver.Seen`). For Python jobs an **effects log**
-stands in for it (:class:`EffectsLog`, written by the handler itself).
+The **oracle** is the receiver's log (:class:`redrive.testing.receiver.Seen`) or, for Python jobs, an
+:class:`EffectsLog` written by the handler.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from redrive.ledger.opening import is_postgres
 from redrive.ledger.tx import Dialect
 
 Lines = Path | str | Iterable[Mapping[str, Any]]
-"""A file of JSON lines, or what it holds."""
+"""The path of a JSON Lines file, or its parsed objects."""
 
 
 class _JsonLines:
@@ -51,23 +51,23 @@ class _JsonLines:
 
 
 class ProducerLog(_JsonLines):
-    """What a producer tried to hand over, and what was acknowledged to it."""
+    """A log of the work that a producer submitted and had acknowledged."""
 
     def tried(self, *, deliveries: Sequence[str] = (), event: str | None = None) -> None:
-        """Write this before the call: the ``dlv_`` IDs, or the ``evt_`` ID, that it would accept."""
+        """Record the delivery IDs or event ID about to be submitted. Call this before enqueuing."""
         self._write({"kind": "tried", "deliveries": list(deliveries), "event": event})
 
     def acknowledged(self, deliveries: Sequence[str], body_sha256: str | None = None, event: str | None = None) -> None:
-        """Write this after the call returned. ``body_sha256`` is of the payload's bytes, in hexadecimal."""
+        """Record that the enqueue returned. ``body_sha256`` is the payload's hex digest."""
         line = {"kind": "acknowledged", "deliveries": list(deliveries), "event": event, "body_sha256": body_sha256}
         self._write(line)
 
 
 class EffectsLog(_JsonLines):
-    """What a handler did: ``start`` when it is called, ``effect`` when its effect is durable."""
+    """A handler's log: ``start`` when it is called, and ``effect`` once its side effect is durable."""
 
     def note(self, step: str, delivery: str, generation: int, attempt: int, fence: int) -> None:
-        """One step of one attempt."""
+        """Record one step of an attempt."""
         self._write({"step": step, "delivery": delivery, "attempt": f"{generation}.{attempt}", "fence": fence})
 
 
@@ -79,17 +79,17 @@ class Row(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Sighting:
-    """One attempt as somebody outside the ledger saw it."""
+    """An attempt as observed by the receiver or handler."""
 
     at_us: int
     attempt: str
     """``generation.number``."""
     fence: int
-    """0: there is no reservation that it could be of."""
+    """The fencing token, or 0 if no reservation matches."""
     began: bool
-    """A request received, or a handler called; not the effect that followed."""
+    """True for a received request or a handler call, False for the side effect that followed."""
     success: bool
-    """Answered 2xx, or the handler's effect made durable."""
+    """Whether the response was 2xx or the handler's side effect became durable."""
     effect: bool
     body_sha256: str | None = None
     signature: str | None = None
@@ -108,23 +108,23 @@ class Case:
 
     @property
     def name(self) -> str:
-        """``dlv_...``."""
+        """The delivery ID (``dlv_...``)."""
         return to_text("dlv", self.facts["delivery_id"])
 
     @property
     def newest(self) -> int:
-        """The highest fence that anything on the ledger speaks of."""
+        """The highest fencing token recorded for this delivery."""
         fences: list[int] = [self.facts["fence"] or 0, *(attempt["fence"] for attempt in self.attempts)]
         return max(fences)
 
     def of(self, generation: int) -> list[Row]:
-        """The attempts of a generation, by number."""
+        """Return a generation's attempts in order."""
         return [attempt for attempt in self.attempts if attempt["generation"] == generation]
 
 
 @dataclass(slots=True)
 class Ledger:
-    """What the checker reads of a ledger, in one snapshot."""
+    """A snapshot of the ledger rows that the checker needs."""
 
     now: int
     identities: list[str]
@@ -134,7 +134,7 @@ class Ledger:
 
 
 def read_lines(source: Lines) -> list[Mapping[str, Any]]:
-    """The whole lines; a last line that a killed process did not finish never counted."""
+    """Parse a log, ignoring an incomplete last line left by a killed process."""
     if not isinstance(source, Path | str):
         return list(source)
     path = Path(source)
@@ -148,9 +148,9 @@ def _sql(dialect: Dialect) -> dict[str, str]:
 
 
 def read_ledger(place: Path | str) -> Ledger:
-    """Read the ledger in a SQLite file, or at a ``postgresql://`` URL, in one snapshot.
+    """Read a snapshot of the ledger from a SQLite file or a ``postgresql://`` URL.
 
-    Raises the driver's error, :class:`sqlite3.Error` for one, where there is none.
+    Raises the driver's exception, such as :class:`sqlite3.Error`, if the ledger does not exist.
     """
     with _postgres(str(place)) if is_postgres(str(place)) else _sqlite(place) as rows:
         by_seq = {row["seq"]: Case(row) for row in rows("deliveries")}
@@ -195,7 +195,7 @@ def _postgres(url: str) -> Iterator[Rows]:
 
 
 def attach_requests(ledger: Ledger, requests: Iterable[Mapping[str, Any]]) -> list[str]:
-    """Give each request to its delivery; returns the delivery IDs that the ledger does not know."""
+    """Attach each request to its delivery. Return the delivery IDs missing from the ledger."""
     strangers = []
     known: dict[str, dict[str, int]] = {}
     for seen in requests:
@@ -225,7 +225,7 @@ def attach_requests(ledger: Ledger, requests: Iterable[Mapping[str, Any]]) -> li
 
 
 def attach_effects(ledger: Ledger, effects: Iterable[Mapping[str, Any]]) -> list[str]:
-    """Give each step to its delivery; returns the delivery IDs that the ledger does not know."""
+    """Attach each handler step to its delivery. Return the delivery IDs missing from the ledger."""
     strangers = []
     for step in effects:
         case = ledger.cases.get(step["delivery"])

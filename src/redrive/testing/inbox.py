@@ -1,4 +1,4 @@
-"""A webhook receiver inside a test's own process: it answers as it is told, and keeps what it got."""
+"""An in-process webhook receiver that records requests and returns configured responses."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ class Request:
     """One request that reached the inbox."""
 
     headers: Mapping[str, str]
-    """By their names in lower case."""
+    """The request headers, with lower-case names."""
     body: bytes
     signed: bool
-    """The inbox's secret signed it, at a time that its ``webhook-timestamp`` tells."""
+    """Whether the signature is valid for the inbox's secret. The timestamp's age is not checked."""
 
     @property
     def delivery_id(self) -> str:
@@ -31,18 +31,18 @@ class Request:
         return self.headers["webhook-id"]
 
     def json(self) -> Any:
-        """The body, parsed."""
+        """Parse the body as JSON."""
         return json.loads(self.body)
 
 
 class Inbox:
-    """Listens on a free port of 127.0.0.1 from the moment it is made until :meth:`close`."""
+    """A webhook receiver for tests. It listens on a free port of 127.0.0.1 until :meth:`close` is called."""
 
     def __init__(self) -> None:
         self.secret = generate_secret()
-        """What signs the requests that :attr:`Request.signed` is true for."""
+        """The secret used to verify signatures; see :attr:`Request.signed`."""
         self.requests: list[Request] = []
-        """In the order of their arrival."""
+        """The requests received, oldest first."""
         self._answers: deque[tuple[int, Mapping[str, str], bytes]] = deque()
         self._lock = threading.Lock()
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), _handler(self))
@@ -51,18 +51,25 @@ class Inbox:
 
     @property
     def port(self) -> int:
-        """Where it listens."""
+        """The listening port."""
         return int(self._server.server_address[1])
 
     @property
     def url(self) -> str:
-        """What a destination is registered with."""
+        """The URL to register as a destination."""
         return f"http://127.0.0.1:{self.port}/"
 
     def answer(
         self, status: int, *, headers: Mapping[str, str] | None = None, body: bytes = b"", times: int = 1
     ) -> None:
-        """Answer the next ``times`` requests so; what is told first is answered first. All others get a 204."""
+        """Queue a response. Responses are used in order, and the inbox returns 204 when none is queued.
+
+        Args:
+            status: The HTTP status code.
+            headers: Additional response headers.
+            body: The response body. Empty by default.
+            times: The number of requests that get this response. Defaults to 1.
+        """
         self._answers.extend([(status, headers or {}, body)] * times)
 
     def close(self) -> None:
@@ -98,6 +105,6 @@ def _handler(inbox: Inbox) -> type[BaseHTTPRequestHandler]:
             self.wfile.write(answer)
 
         def log_message(self, *args: object) -> None:
-            """A test's output is the test's."""
+            """Keep access logs out of the test output."""
 
     return Handler

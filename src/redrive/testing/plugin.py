@@ -1,4 +1,4 @@
-"""Fixtures for pytest, which finds this module by itself wherever redrive is installed."""
+"""Pytest fixtures, registered automatically when redrive is installed."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def redrive_app() -> Redrive:
-    """The application under test: define a fixture of this name that returns yours."""
+    """Provide the application under test. Override this fixture to return your own."""
     pytest.fail("define a fixture redrive_app, in conftest.py for example, that returns your Redrive application")
 
 
 @pytest.fixture
 def redrive_sandbox(redrive_app: Redrive) -> Iterator[Sandbox]:
-    """Your application on a ledger of this test's own, by a clock that stands still until the test moves it."""
+    """Provide a :class:`Sandbox` for ``redrive_app``, with a temporary ledger and a manual clock."""
     from redrive.testing.sandbox import Sandbox
 
     with Sandbox(redrive_app) as sandbox:

@@ -1,30 +1,29 @@
-"""An oracle receiver: it writes down what it saw, durably, before it answers, and answers by a script.
+"""A test receiver that durably logs each request and then sends a scripted response.
 
-Run it as a process of its own, so that killing a worker cannot harm its evidence::
+Run it in a separate process, so that killing a worker cannot affect its log::
 
     python -m redrive.testing.receiver --log seen.jsonl --script script.json --port-file port
 
-or from Python, as a context manager::
+or start that process from Python::
 
     with Receiver(folder, script={"/flaky": {"answers": [{"status": 503}, {"status": 200}]}}) as receiver:
         receiver.url("/flaky")
         receiver.requests()
 
-**Script.** JSON: a request target (``/flaky``, or ``*`` for every other one) to ``{"answers": [...]}`` or
-``{"share": {"0.3": [...], "default": [...]}}``. Answers are taken by how many requests the delivery has made to that
-target, and the last one repeats. A share gives that part of all deliveries, chosen by a hash of the delivery ID, its
-own answers. What no script names gets 200. An answer is one of
+**Script.** A JSON object that maps a request target (``/flaky``, or ``*`` as the fallback) to ``{"answers": [...]}``
+or ``{"share": {"0.3": [...], "default": [...]}}``. A delivery's nth request to a target gets the nth response, and the
+last response repeats. A share applies to that fraction of deliveries, chosen by a hash of the delivery ID. Unlisted
+targets return 200. Each response is one of:
 
-- ``{"status": 503, "headers": {"Retry-After": "1"}, "delay_s": 0.1, "body": "text"}``: a response (all but
-  ``status`` are optional);
-- ``{"hang_s": 5}``: nothing for that long, then the connection is closed; ``{"close": true}``: closed at once;
-  ``{"rst": true}``: reset.
+- ``{"status": 503, "headers": {"Retry-After": "1"}, "delay_s": 0.1, "body": "text"}``: only ``status`` is required.
+- ``{"hang_s": 5}``: wait, then close the connection.
+- ``{"close": true}``: close the connection immediately.
+- ``{"rst": true}``: reset the connection.
 
-and may say ``"effect": true``: the receiver acted on the request whatever the sender gets to see. Without it, a 2xx
-status is an effect and nothing else is.
+Add ``"effect": true`` to log the request as processed regardless of the response. By default only 2xx counts.
 
-**Log.** One JSON object a line, :class:`Seen`; it is on disk (fsync, shared by the requests that arrive meanwhile)
-before the first byte of the answer leaves. A receiver that is started again on the same log goes on counting.
+**Log.** One :class:`Seen` object per line, fsynced before the response is sent. Concurrent requests share an fsync.
+A receiver restarted on the same log resumes its request counts.
 """
 
 from __future__ import annotations
@@ -69,16 +68,16 @@ class Seen(TypedDict):
     body_sha256: str
     bytes: int
     signature: Literal["ok", "missing", "bad", "unchecked"]
-    """``unchecked``: there is a signature, and this receiver was given no secret."""
+    """``unchecked`` means that the request is signed but the receiver has no secret."""
     answer: int | Literal["hang", "rst", "close"]
     effect: bool
-    """The receiver acted on it."""
+    """Whether the receiver processed the request."""
     n: int
     """How many requests this delivery has made to this path, this one included."""
 
 
 class Log:
-    """Appends lines; each is fsynced before its callback runs. One fsync serves all that wait for it."""
+    """An append-only log that fsyncs lines in batches before running their callbacks."""
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("ab", buffering=0)
@@ -99,7 +98,7 @@ class Log:
                 for _, done in batch:
                     done()
         except OSError as exc:
-            # Evidence that cannot be kept must not be answered for.
+            # Never respond to a request that could not be logged.
             print(f"receiver: the log cannot be written: {exc}", file=sys.stderr, flush=True)
             os._exit(1)
         finally:
@@ -118,7 +117,7 @@ class Log:
 
 
 class Oracle:
-    """What all connections share: the plan, the log, the counts, the secrets."""
+    """State shared by all connections: the script, log, request counts and secrets."""
 
     def __init__(self, plan: Plan, log: Log, counts: Counter[tuple[str, str]], secrets: Sequence[str]) -> None:
         self._plan = plan
@@ -129,7 +128,7 @@ class Oracle:
     def receive(
         self, at_us: int, path: str, headers: Mapping[str, str], body: bytes, reply: Callable[[Answer], None]
     ) -> None:
-        """Record one request, then have it answered."""
+        """Log a request, then call ``reply`` with its response."""
         delivery = headers.get("webhook-id", "")
         self._counts[path, delivery] += 1
         n = self._counts[path, delivery]
@@ -167,16 +166,20 @@ class Oracle:
 
 
 def read_log(path: Path) -> list[Seen]:
-    """The whole lines of a log. A last line that a killed receiver did not finish was never answered."""
+    """Parse a receiver log. An incomplete last line is ignored, since its request got no response."""
     data = path.read_bytes() if path.exists() else b""
     return [json.loads(line) for line in data[: data.rfind(b"\n") + 1].splitlines()]
 
 
 class Receiver:
-    """The receiver as a process, for tests and demos. Stops by its PID, and by itself if this process dies.
+    """Runs the receiver in a child process, which exits if this process dies.
 
-    ``secrets`` are ``whsec_`` secrets or ``whpk_`` keys; they reach the process in its environment. ``script`` is as
-    on this page. ``port`` 0 takes a free one.
+    Args:
+        folder: The directory for the log and script. Defaults to a temporary directory.
+        script: The responses, as described in the module docstring. By default every request gets 200.
+        secrets: ``whsec_`` secrets or ``whpk_`` keys that verify signatures, passed through the environment.
+        host: The address to listen on.
+        port: The port to listen on. The default, 0, picks a free port.
     """
 
     def __init__(
@@ -201,7 +204,7 @@ class Receiver:
 
     @property
     def pid(self) -> int | None:
-        """The process, while it runs."""
+        """The process ID, or None if the receiver is not running."""
         return None if self._process is None else self._process.pid
 
     def start(self) -> None:
@@ -230,16 +233,16 @@ class Receiver:
         self.port = int(port_file.read_text())
 
     def url(self, path: str) -> str:
-        """Where to send what is meant for a path of the script."""
+        """Return the URL of a path on the receiver."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"http://{host}:{self.port}{path}"
 
     def requests(self) -> list[Seen]:
-        """Every request so far, in the order of the log."""
+        """Return all requests so far, in log order."""
         return read_log(self.log)
 
     def stop(self) -> None:
-        """Stop the process; what it answered is in the log."""
+        """Stop the process. Every request that got a response is in the log."""
         process, self._process = self._process, None
         if process is None:
             return
@@ -292,7 +295,7 @@ async def serve(
 
 
 def _repaired(path: Path) -> Path:
-    """Cut off an unfinished last line, which would spoil the next one."""
+    """Truncate an incomplete last line, which would corrupt the next one."""
     if path.exists():
         whole = path.read_bytes().rfind(b"\n") + 1
         os.truncate(path, whole)
@@ -300,7 +303,7 @@ def _repaired(path: Path) -> Path:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """The process: see the module's docstring."""
+    """Run the receiver from the command line."""
     parser = argparse.ArgumentParser(prog="redrive.testing.receiver", description="record requests, then answer")
     parser.add_argument("--log", type=Path, required=True, help="where to append what was seen, as JSON lines")
     parser.add_argument("--script", type=Path, required=True, help="JSON: what to answer")

@@ -1,4 +1,4 @@
-"""The checker's rules about one delivery: its entries, its state row and what the oracle saw of it, held together."""
+"""The checker's per-delivery rules, which compare the history, the state row and the observed attempts."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Final
 from redrive.testing.evidence import Case, Ledger, Row, Sighting
 
 WORDS: Final = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
-"""Dispositions by their stored number."""
+"""State names, indexed by their stored number."""
 
 _ENDS: Final = {"late_delivered": 2, "late_no_op": 3, "expired": 4, "withdrawn": 4, "cancelled": 5}
 _SUCCESS: Final = {"delivered": 2, "no_op": 3}
@@ -20,18 +20,18 @@ _DEAD: Final = 4
 _LATE, _CONFIRMED, _TOLD_TO_WAIT = 1, 8, 64
 _DEFERRAL_US: Final = 1_000_000
 _JITTER: Final = {"full": Fraction(0), "equal": Fraction(1, 2), "none": Fraction(1)}
-"""The least part of the backoff that a delay may be."""
+"""The minimum delay for each jitter mode, as a fraction of the backoff."""
 
 Found = Iterator[tuple[str, str]]
 
 
 def _waits(attempts: list[Row]) -> int:
-    """How many of them were told to wait: those cost nothing."""
+    """Count the attempts that the receiver asked to postpone, which do not use up the budget."""
     return sum(bool(attempt["flags"] & _TOLD_TO_WAIT) for attempt in attempts)
 
 
 class Rules:
-    """The rules about one delivery. All but ``fold`` and ``overdue`` judge by entries, not by the state row."""
+    """Checks one delivery. All rules except ``fold`` and ``overdue`` use the history, not the state row."""
 
     def __init__(self, case: Case, ledger: Ledger, *, oracle: bool) -> None:
         self.case, self.facts = case, case.facts
@@ -79,10 +79,10 @@ class Rules:
             counts["duplicates_explained"] += max(0, min(self._successes(generation), self._allowed(generation)) - 1)
         return counts
 
-    # What the oracle saw, against the reservations.
+    # Observed attempts compared with reservations.
 
     def _started(self, fence: int) -> tuple[int, int, int] | None:
-        """When a reservation was made, its generation and number; None when nothing says that it started."""
+        """Return a reservation's start time, generation and attempt number, or None if no start is recorded."""
         for attempt in self.case.attempts:
             if attempt["fence"] == fence:
                 return attempt["started_at"], attempt["generation"], attempt["number"]
@@ -148,10 +148,10 @@ class Rules:
                 yield f"fence {sighting.fence} was used after fence {newest} had been"
             newest = max(newest, sighting.fence if sighting.began else 0)
 
-    # What the entries say among themselves.
+    # Internal consistency of the history.
 
     def _end(self, generation: int) -> int | None:
-        """The disposition in which a generation ended, by its entries; None while it goes on."""
+        """Compute a generation's terminal state from its history. Return None if it is still active."""
         for transition in self.case.transitions:
             if transition["generation"] == generation and transition["kind"] in _ENDS:
                 return _ENDS[transition["kind"]]
@@ -159,7 +159,7 @@ class Rules:
         if attempts and (attempts[-1]["outcome"] in _SUCCESS or attempts[-1]["next_at"] is None):
             return _SUCCESS.get(attempts[-1]["outcome"], _DEAD)
         aged = any(row["generation"] == generation and row["cause"] == "age_exhausted" for row in self.case.dead)
-        # A wait after a deferral that would have outlasted the age budget leaves no attempt and no transition.
+        # A deferral that would exceed the maximum age leaves no attempt row and no transition row.
         return _DEAD if aged and self.facts["deferrals"] else None
 
     def terminal(self) -> Iterator[str]:
@@ -207,7 +207,7 @@ class Rules:
         if not least <= delay <= most:
             yield f"attempt {attempt['number']} is followed by a wait of {delay} us, not {least} to {most}"
 
-    # What is claimed, against what the oracle saw.
+    # Recorded outcomes compared with observed outcomes.
 
     def _hits(self, fence: int) -> list[Sighting]:
         return [sighting for sighting in self.seen if sighting.fence == fence and sighting.success]
@@ -238,7 +238,7 @@ class Rules:
         return sum(s.success for s in self.seen if s.attempt.partition(".")[0] == str(generation))
 
     def _allowed(self, generation: int) -> int:
-        """1 + distinct attempts recorded unknown or late (contract 2.3)."""
+        """Return the maximum number of successes: 1 plus the attempts recorded as unknown or late."""
         doubtful = {
             attempt["fence"]
             for attempt in self.case.of(generation)
@@ -270,7 +270,7 @@ class Rules:
         for generation in self.grants:
             letters = [row for row in self.case.dead if row["generation"] == generation]
             back = any(row["kind"] == "withdrawn" and row["generation"] == generation for row in self.case.transitions)
-            want = int(self._end(generation) == _DEAD and not back)  # else the letter before it is open again
+            want = int(self._end(generation) == _DEAD and not back)  # withdrawal reopens the previous dead letter
             attempts = self.case.of(generation)
             if len(letters) != want:
                 yield f"generation {generation} has {len(letters)} dead letters, not {want}"

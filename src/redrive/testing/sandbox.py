@@ -1,4 +1,4 @@
-"""Tests of an application's own handlers: the real engine, on a ledger of the test's own and by the test's clock."""
+"""Runs an application's handlers in tests, using the real engine, a temporary ledger and a manual clock."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 ENVIRONMENT: Final = "testing"
 MOST: Final = 1000
-"""The most that is looked through, and the most times that the clock moves in one drain."""
+"""The maximum number of rows per query, and of clock advances per drain."""
 
 
 class _Anything:
@@ -47,20 +47,20 @@ class _Anything:
 
 
 ANYTHING: Final = _Anything()
-"""Equal to everything."""
+"""A wildcard that compares equal to any value."""
 
 
 class WorkDied(AssertionError):
-    """Deliveries ended as dead letters in a test that did not expect any. Its cause is a handler's last exception."""
+    """A drain produced unexpected dead letters. ``__cause__`` is the last exception raised by a handler."""
 
 
 @dataclass(frozen=True, slots=True)
 class Work:
-    """One delivery, and what it carries."""
+    """A delivery and its payload."""
 
     view: DeliveryView
     payload: Any
-    """Parsed, if it is JSON; else bytes."""
+    """The parsed payload if it is JSON, otherwise bytes."""
 
     def __str__(self) -> str:
         what = self.view.event_type or self.view.handler
@@ -68,14 +68,17 @@ class Work:
 
 
 class Sandbox:
-    """While it is entered, ``app`` works on a new ledger in a temporary file, and its time is ``clock``.
+    """A context manager that switches an application to a temporary ledger and a manual clock.
 
-    Nothing runs until :meth:`drain` is called, and no schedule by itself: ``app.schedules.run(name)`` asks for a run.
-    Handlers are then run as a worker runs them: payloads went through
-    JSON, each attempt is charged, what fails is retried at its time. Use one application in one sandbox at a time.
+    Nothing runs until you call :meth:`drain`. Handlers then run as they do in a worker: payloads pass through JSON,
+    attempts are counted and failures are retried. Schedules are paused; trigger one with ``app.schedules.run(name)``.
 
-    Code that enqueues with ``connection=`` needs the ledger in its own database: name the test's database as
-    ``ledger``. The sandbox makes its tables there, on PostgreSQL in a schema of its own, and drops them at the end.
+    Args:
+        app: The application. It can be in only one sandbox at a time.
+        ledger: The URL of the test database, needed if the code enqueues with ``connection=``. The sandbox creates
+            its tables there (in a separate schema on PostgreSQL) and drops them on exit. Defaults to a temporary
+            SQLite file.
+        clock: The clock to use. Defaults to a new :class:`Clock` set to the current time.
     """
 
     def __init__(self, app: Redrive, *, ledger: str | None = None, clock: Clock | None = None) -> None:
@@ -116,14 +119,19 @@ class Sandbox:
     # Running.
 
     def drain(self, *, may_die: bool = False) -> None:
-        """Attempt all that waits, and move the clock to each retry's time, until nothing is left to wait for.
+        """Run all pending deliveries, advancing the clock to each retry, until none is left.
 
-        Raises :class:`WorkDied` if something ended as a dead letter, unless it ``may_die``.
+        Args:
+            may_die: Allow deliveries to be dead-lettered. Defaults to False.
+
+        Raises:
+            WorkDied: A delivery was dead-lettered and ``may_die`` is False.
+            AssertionError: A handler is still running after its timeout, or work remains after 1,000 clock advances.
         """
         run_loop(self.drain_async(may_die=may_die))
 
     async def drain_async(self, *, may_die: bool = False) -> None:
-        """As :meth:`drain`, in the test's own event loop."""
+        """Run :meth:`drain` on the current event loop."""
         known = {letter.delivery for letter in await asyncio.to_thread(self.dead)}
         with _Raised() as raised:
             for _ in range(MOST):
@@ -151,16 +159,18 @@ class Sandbox:
         timed = {name for name, job in self.app.job_handlers.items() if job.timeout_s is not None}
         return sorted(timed & {view.handler for view in views})
 
-    # Looking.
+    # Inspection.
 
     def dead(self) -> Sequence[DeadLetterView]:
-        """The dead letters, newest first."""
+        """Return up to 1,000 dead letters, newest first."""
         return self.app.operations.dead(limit=MOST).items
 
     def work(self, name: str | None = None, *, connection: Any = None) -> list[Work]:
-        """What was accepted, oldest first: all of it, or that of one handler or event type.
+        """Return the accepted deliveries, oldest first. Only the newest 1,000 are considered.
 
-        With ``connection``, as that transaction sees it: what it has enqueued itself, too.
+        Args:
+            name: A handler name or event type to filter by. Defaults to all.
+            connection: A transaction to read in, so that its uncommitted deliveries are included.
         """
 
         def query(tx: Tx, now: int = 0) -> list[Work]:
@@ -173,10 +183,21 @@ class Sandbox:
     def assert_enqueued(
         self, name: str, payload: Any = ANYTHING, *, times: int | None = None, connection: Any = None, **fields: Any
     ) -> Work:
-        """The newest work for a handler, or of an event type, that has this payload; fails if there is none.
+        """Assert that a matching job or webhook was enqueued.
 
-        ``fields`` are those of a delivery: ``key``, ``tenant``, ``scope``, ``destination``, ``priority``,
-        ``disposition``. With ``times`` there must be exactly so many.
+        Args:
+            name: The handler name or event type.
+            payload: The expected payload. By default any payload matches.
+            times: The exact number of matches. By default at least one is required.
+            connection: A transaction to read in, so that its uncommitted deliveries are included.
+            **fields: Expected values of ``key``, ``tenant``, ``scope``, ``destination``, ``priority`` or
+                ``disposition``.
+
+        Returns:
+            The newest match.
+
+        Raises:
+            AssertionError: Nothing matches, or the number of matches differs from ``times``.
         """
         if "key" in fields:
             fields["key"] = key_text(fields["key"])
@@ -198,7 +219,15 @@ class Sandbox:
     # Webhooks.
 
     def inbox(self, *event_types: str, tenant: str = "default") -> Inbox:
-        """A receiver on this machine that subscribes to these event types (``order.*``), or to all."""
+        """Start a local webhook receiver and register it as a destination.
+
+        Args:
+            *event_types: The event types to subscribe to, such as ``order.*``. Defaults to all.
+            tenant: The tenant that owns the destination.
+
+        Returns:
+            The receiver, which is closed when the sandbox exits.
+        """
         inbox = Inbox()
         self._inboxes.append(inbox)
         number = len(self._inboxes)
@@ -214,7 +243,7 @@ class Sandbox:
 
 
 _MOVED: Final = ("url", "environment", "worker_settings", "_clock", "_random", "_guard")
-"""What a sandbox changes of an application, and puts back."""
+"""Application attributes that a sandbox replaces and restores."""
 
 
 def _work(tx: Tx, view: DeliveryView) -> Work:

@@ -1,4 +1,4 @@
-"""What the oracle receiver answers: a script, checked when it is read. Its form is on the receiver's page."""
+"""Validates and evaluates response scripts. See :mod:`redrive.testing.receiver` for the format."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ OK: Final[Answer] = {"status": 200}
 
 
 class Plan:
-    """A checked script. Raises :class:`ValueError` for one that cannot work."""
+    """A validated script. Raises :class:`ValueError` if the script is invalid."""
 
     def __init__(self, script: Script) -> None:
         self._paths = {path: _shares(path, entry) for path, entry in script.items()}
 
     def answer(self, path: str, delivery: str, n: int) -> Answer:
-        """What the ``n``-th request (from 1) of a delivery to a path gets."""
+        """Return the response to a delivery's ``n``-th request to a path, counting from 1."""
         shares = self._paths.get(path) or self._paths.get("*")
         if shares is None:
             return OK

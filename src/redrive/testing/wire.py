@@ -1,4 +1,4 @@
-"""The oracle receiver's HTTP: small enough to be trusted, and strict enough that its evidence has one reading."""
+"""A minimal, strict HTTP server for the test receiver, which rejects ambiguous requests."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ MAX_HEAD: Final = 65_536
 MAX_BODY: Final = 64 * 1024 * 1024
 
 Receive = Callable[[int, str, Mapping[str, str], bytes, Callable[[Answer], None]], None]
-"""(microseconds UTC, request target, lower-case headers, body, how to answer)."""
+"""Called with the time in Unix microseconds, request target, lower-case headers, body and reply callback."""
 
 
 class Connection(asyncio.Protocol):
-    """HTTP/1.1 with Content-Length bodies, one request at a time; what else arrives is refused and says so."""
+    """Serves HTTP/1.1 requests with Content-Length bodies, one at a time. Rejects and reports anything else."""
 
     def __init__(self, receive: Receive) -> None:
         self._receive = receive
@@ -53,7 +53,7 @@ class Connection(asyncio.Protocol):
         headers: dict[str, str] = {}
         for field in fields:
             name, colon, value = field.partition(":")
-            # A header that two readers could understand in two ways would make the evidence worthless.
+            # An ambiguous header would make the log unreliable.
             if not colon or name != name.strip() or name.lower() in headers:
                 return self._refuse(400)
             headers[name.lower()] = value.strip()

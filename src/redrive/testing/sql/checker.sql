@@ -1,4 +1,4 @@
--- What the offline checker reads of a ledger.
+-- Ledger queries of the offline checker.
 
 -- name: clock (postgres)
 SELECT {schema}.clock_us() AS now
@@ -10,7 +10,7 @@ SELECT now FROM clock
 SELECT delivery_id FROM {schema}.identity
 
 -- name: deliveries
--- Outer joins: half a delivery must be seen as half a delivery.
+-- Outer joins, so that a partly written delivery is still reported.
 SELECT d.seq, d.delivery_id, d.handler, d.destination, d.policy_version, d.max_attempts, d.deadline_at,
        d.first_queued_at, d.first_due_at, coalesce(d.payload, e.payload) AS payload, e.event_id,
        s.disposition, s.hold, s.generation, s.attempt, s.max_attempts AS state_max, s.deadline_at AS state_deadline,
