@@ -37,7 +37,7 @@ COMMAND = typer.main.get_command(app)
 def main() -> int:
     parser = argparse.ArgumentParser(description="sweep a small SaaS database, on SQLite and on PostgreSQL")
     parser.add_argument("--only", choices=["sqlite", "postgres"])
-    parser.add_argument("--to", type=Path, default=ROOT / "build", metavar="FOLDER", help="where the pages go")
+    parser.add_argument("--to", type=Path, default=ROOT / "build", metavar="FOLDER", help="folder for HTML reports")
     options = parser.parse_args()
     options.to.mkdir(parents=True, exist_ok=True)
     for kind in ("sqlite", "postgres") if options.only is None else (options.only,):
@@ -45,7 +45,7 @@ def main() -> int:
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="redrive-cleanup-")))
             url = f"sqlite:///{folder}/agency.db" if kind == "sqlite" else postgres(stack)
             if url is None:
-                print("\nPostgreSQL's programs are not installed: SQLite alone was swept")
+                print("\nPostgreSQL is not installed, so its sweep was skipped")
                 continue
             print(f"\n=== {kind} ===")
             fill(url)
@@ -105,7 +105,7 @@ def redrive(*arguments: str, expected: int = 0) -> str:
         status = int(end.code or 0)
     print(printed.getvalue(), end="", flush=True)
     if status != expected:
-        raise SystemExit(f"it ended with {status}")
+        raise SystemExit(f"the command exited with status {status}")
     return printed.getvalue()
 
 
@@ -119,7 +119,7 @@ def sweep(page: Path) -> None:
     redrive("worker", "--burst")
     redrive("sweep", "report", name)
     redrive("sweep", "report", name, "--html", str(page))
-    print("\nAn invoice refers to a note of northgate. Its lines may go with the notes, so the policy says that now:")
+    print("\nAn invoice line blocks one of northgate's notes. To delete lines with their notes, add to the policy:")
     with Path("redrive.toml").open("a") as file:
         file.write('children = [{ table = "invoice_line", column = "viewing_note_id" }]\n')
     print('children = [{ table = "invoice_line", column = "viewing_note_id" }]')

@@ -118,13 +118,13 @@ class Line:
 
 
 PROMISES: dict[str, tuple[tuple[str, ...], str]] = {
-    "lost": (("lost", "unexpected"), "accepted and gone, or there and never accepted"),
+    "lost": (("lost", "unexpected"), "accepted but missing, or present but never accepted"),
     "unexplained duplicates": (("unexplained",), "a second success without an unknown attempt before it"),
-    "over budget": (("over_budget", "gaps"), "more attempts than granted, or later than granted"),
+    "over budget": (("over_budget", "gaps"), "too many attempts, or an attempt after the deadline"),
     "early": (("early",), "a retry before it was due, or before Retry-After allowed it"),
-    "bodies altered": (("altered",), "bytes that are not those the producer handed over"),
-    "unrecorded requests": (("write_ahead", "fence"), "a request that the ledger did not know of before it left"),
-    "false successes": (("untrue",), "delivered, says the ledger; the receiver says otherwise"),
+    "bodies altered": (("altered",), "a body that differs from the published payload"),
+    "unrecorded requests": (("write_ahead", "fence"), "a request sent before its attempt was recorded"),
+    "false successes": (("untrue",), "the ledger and the receiver disagree on the outcome"),
     "unfinished": (("overdue", "terminal", "dead_letter", "fold"), "work that did not end, or ended twice"),
 }
 """The checker rules that each line of the cross-check counts."""
@@ -157,7 +157,7 @@ class CrossCheck:
         lines.append(Line("bad signatures", len(bad), "a request whose signature does not verify"))
         with Redrive(f"sqlite:///{folder / LEDGER}", environment=ENVIRONMENT) as app:
             verified = app.operations.verify()
-        lines.append(Line("redrive verify", verified.total, "a state that is not what its entries add up to"))
+        lines.append(Line("redrive verify", verified.total, "a delivery state that does not match its history"))
         problems = [
             *map(str, report.problems),
             *(f"signature: {request['delivery']}: {request['signature']}" for request in bad),

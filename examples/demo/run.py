@@ -35,7 +35,7 @@ WORKER = Path(__file__).with_name("worker.py")
 def main() -> int:
     parser = argparse.ArgumentParser(description="deliver, fail, crash and recover; then prove what happened")
     parser.add_argument("--keep", nargs="?", const="", metavar="FOLDER", help="keep the ledger and the logs")
-    parser.add_argument("--check", type=Path, metavar="FOLDER", help="only cross-check what --keep kept")
+    parser.add_argument("--check", type=Path, metavar="FOLDER", help="only cross-check a folder saved with --keep")
     options = parser.parse_args()
     if options.check is not None:
         if not (options.check / LEDGER).is_file():
@@ -120,7 +120,7 @@ def wait_for_moment(worker: subprocess.Popen[bytes], receiver: Receiver) -> int:
         if len(seen) >= ORDERS + ORDERS // 2 and retrying(seen):
             return len(seen)
         time.sleep(0.01)
-    raise SystemExit("demo: the worker never got into the middle of its work")
+    raise SystemExit("demo: the worker exited or timed out before a retry was in flight")
 
 
 def retrying(seen: list[Seen]) -> bool:
@@ -134,7 +134,7 @@ def recover(folder: Path, port: int, secret: str, begun: float) -> None:
     started = time.monotonic()
     worker = start(folder, port, secret)
     try:
-        with show.working(f"worker {worker.pid} drains; leases of the dead one run out after {LEASE_S:g} s"):
+        with show.working(f"worker {worker.pid} is draining; the killed worker's leases expire after {LEASE_S:g} s"):
             status = worker.wait(LIMIT_S - (started - begun))
     except subprocess.TimeoutExpired:
         raise SystemExit("demo: the second worker did not finish in time") from None

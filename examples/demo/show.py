@@ -66,22 +66,26 @@ def working(text: str) -> Iterator[None]:
 def setting(port: int) -> None:
     step(
         "One ledger, one receiver, three destinations",
-        f"The ledger is one SQLite file. The receiver is another process, on port {port}. It writes every request "
-        "to disk before it answers, and it never sees the ledger: two independent accounts of what happened.",
+        (
+            f"The ledger is one SQLite file. The receiver is another process, on port {port}. It logs every request "
+            "to disk before responding and never reads the ledger, so the two records are independent."
+        ),
     )
     made = table("destination", "")
-    made.add_row("orders", "answers 200")
-    made.add_row("flaky", "answers 503, or 429 with Retry-After, or acts on the request and never answers")
-    made.add_row("broken", "answers 400; and every third payload for it violates its JSON Schema")
+    made.add_row("orders", "returns 200")
+    made.add_row("flaky", "returns 503, or 429 with Retry-After, or processes the request and hangs")
+    made.add_row("broken", "returns 400; every third payload also violates its JSON Schema")
     put(made)
 
 
 def published(events: int, deliveries: int, took: float, repeated: int, refused: int) -> None:
     step(
         "Publish",
-        f"{events} events became {deliveries} deliveries in one durable transaction ({took * 1000:.0f} ms). "
-        f"A producer that is not sure publishes again: {repeated} repeats made no new delivery. "
-        f"The same event ID with another payload is a mistake, and is refused: {refused} conflict.",
+        (
+            f"{events} events became {deliveries} deliveries in one durable transaction ({took * 1000:.0f} ms). "
+            f"Publishing is idempotent: {repeated} duplicates created no new delivery. "
+            f"Reusing an event ID with a different payload is rejected: {refused} conflict."
+        ),
     )
 
 
@@ -89,30 +93,34 @@ def crashed(kill: Kill) -> None:
     leased = len(kill.leased)
     step(
         "Kill the worker",
-        f"Worker {kill.pid} got SIGKILL after {kill.requests} requests, with {leased} attempts open. Each was charged "
-        f"on the ledger before its request left. The receiver has seen {kill.received} of them and acted on "
-        f"{kill.acted}, but no sender can know which: they will be recorded as unknown, and none is a free retry.",
+        (
+            f"Worker {kill.pid} got SIGKILL after {kill.requests} requests, with {leased} attempts open. Each was "
+            f"recorded before its request was sent. The receiver has seen {kill.received} of them and processed "
+            f"{kill.acted}. The sender cannot know which, so all end as unknown and count against the retry budget."
+        ),
     )
 
 
 def recovered(pid: int, took: float) -> None:
     step(
         "Recover",
-        f"Worker {pid} took over and worked for {took:.1f} s, until nothing was left: retries when they were due, "
-        "and the dead worker's deliveries once their leases had run out. Budgets went on where they stood.",
+        (
+            f"Worker {pid} took over and finished in {took:.1f} s. It ran retries as they became due and picked up "
+            "the killed worker's deliveries when their leases expired. No attempt count was reset."
+        ),
     )
 
 
 def outcomes(evidence: Evidence) -> None:
-    step("What happened, by destination")
+    step("Results by destination")
     figures = ("deliveries", "delivered", "dead", "attempts", "retryable", "unknown", "permanent", "requests")
     made = table("destination", *figures, right=figures)
     for name, row in evidence.rows.items():
         made.add_row(name, *_figures(row))
     put(made)
     say(
-        "[dim]Attempts are the ledger's account, requests the receiver's. A payload that violates its schema is an "
-        "attempt without a request, and so is an attempt whose worker died before it sent anything."
+        "[dim]The ledger counts attempts and the receiver counts requests. An attempt has no request if its "
+        "payload violates the schema, or if its worker was killed before sending."
     )
 
 
@@ -134,7 +142,7 @@ def timeline(app: Redrive, evidence: Evidence) -> str:
     """Print the timeline of a delivery whose worker was killed, and return its ID."""
     delivery = evidence.lost_worker()
     if delivery is None:
-        raise SystemExit("demo: no attempt was lost with its worker; the kill missed its moment")
+        raise SystemExit("demo: no attempt was in flight when the worker was killed")
     step("One delivery, from both sides")
     say(f"{delivery} to {evidence.destination[delivery]}: its worker was killed during an attempt.")
     entries = app.operations.timeline(delivery)
@@ -142,11 +150,11 @@ def timeline(app: Redrive, evidence: Evidence) -> str:
     lines = [(entry.at, "ledger", entry.text) for entry in entries]
     for request in evidence.requests[delivery]:
         answer = request["answer"]
-        what = f"answered {answer}" if isinstance(answer, int) else f"did not answer ({answer})"
-        acted = ", and acted on it" if request["effect"] else ""
+        what = f"returned {answer}" if isinstance(answer, int) else f"no response ({answer})"
+        acted = ", processed" if request["effect"] else ""
         text = f"request {request['attempt']}, signature {request['signature']}: {what}{acted}"
         lines.append((request["at_us"], "receiver", text))
-    made = table("seconds", "account", "", right=("seconds",))
+    made = table("seconds", "source", "", right=("seconds",))
     for at, whose, text in sorted(lines, key=lambda line: line[0]):
         style = "cyan" if whose == "receiver" else ""
         made.add_row(f"{(at - first) / 1e6:+.3f}", whose, relative(text, first), style=style)
@@ -164,12 +172,12 @@ def relative(text: str, first: int) -> str:
 
 
 def dead_letters(app: Redrive, names: dict[str, str]) -> None:
-    step("Dead letters: where it gave up, and why")
+    step("Dead letters by cause")
     made = table("destination", "cause", "last category", "count", "", right=("count",))
     meaning = {
-        "attempts_exhausted": "it failed until its budget was spent",
+        "attempts_exhausted": "failed on every attempt",
         "payload_invalid": "violates its schema; never sent",
-        "http_4xx": "refused; a repeat would be too",
+        "http_4xx": "rejected; retrying cannot help",
     }
     for count in app.operations.dead_counts():
         why = meaning.get(count.category) or meaning.get(count.cause, "")
@@ -179,11 +187,13 @@ def dead_letters(app: Redrive, names: dict[str, str]) -> None:
 
 def cross_check(check: CrossCheck, took: float | None) -> None:
     step(
-        "Do the accounts agree?",
-        f"The producer's log, the ledger ({check.attempts} attempts) and the receiver's log ({check.requests} "
-        "requests), joined by a checker whose reading and rules are its own.",
+        "Cross-check the records",
+        (
+            f"An independent checker compares the producer's log, the ledger ({check.attempts} attempts) and the "
+            f"receiver's log ({check.requests} requests)."
+        ),
     )
-    made = table("broken promises", "found", "what one would mean", right=("found",))
+    made = table("violation", "found", "meaning", right=("found",))
     for line in check.lines:
         style = "bold red" if line.found else "bold green"
         made.add_row(line.name, Text(str(line.found), style=style), Text(line.meaning, style="dim"))
@@ -191,8 +201,8 @@ def cross_check(check: CrossCheck, took: float | None) -> None:
     for problem in check.problems[:10]:
         say(f"[red]{escape(problem)}[/]")
     say(
-        f"{check.unknown} attempts ended unknown, and the receiver acted again on {check.repeated} deliveries that it "
-        "had acted on. That is at-least-once: bounded, on record, and recognisable by a webhook-id that never changes."
+        f"{check.unknown} attempts ended unknown, and the receiver processed {check.repeated} duplicates. "
+        "Delivery is at-least-once: duplicates are bounded, recorded, and carry the same webhook-id."
     )
     console.print()
     verdict = "[bold green]Every promise held.[/]" if check.ok else "[bold red]A promise was broken.[/]"
@@ -202,7 +212,7 @@ def cross_check(check: CrossCheck, took: float | None) -> None:
 def look_further(folder: Path, example: str) -> None:
     """Print commands for exploring the saved ledger."""
     console.print()
-    console.print(f"    Kept in {folder}. To look further:", soft_wrap=True)
+    console.print(f"    Kept in {folder}. To explore the ledger:", soft_wrap=True)
     console.print()
     lines = [
         f"export REDRIVE_LEDGER=sqlite:///{folder / LEDGER} REDRIVE_ENVIRONMENT={ENVIRONMENT}",

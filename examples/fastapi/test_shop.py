@@ -22,9 +22,7 @@ def sandbox(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sandbox
         yield sandbox
 
 
-def test_who_signs_up_gets_one_mail_though_the_mail_server_is_busy(
-    sandbox: Sandbox, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_welcome_email_is_retried_with_the_same_id(sandbox: Sandbox, monkeypatch: pytest.MonkeyPatch) -> None:
     sent: list[str] = []
 
     def busy_once(to: str, subject: str, message_id: str) -> bool:

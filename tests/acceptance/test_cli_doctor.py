@@ -43,7 +43,7 @@ def test_a_log_without_a_loop_ends_well_and_says_what_it_cannot_show(tmp_path: P
     ran = run("doctor", "--from", str(log), "--column", "time=when", "--column", "id=job")
     assert ran.code == 0
     assert "nothing suspicious" in ran.out
-    assert "note: the log numbers no attempts" in ran.err
+    assert "no attempt numbers" in ran.err
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
@@ -63,7 +63,7 @@ def test_without_a_log_it_is_about_the_ledger(tmp_path: Path, monkeypatch: pytes
         (["--from", "nowhere.csv"], "nowhere.csv cannot be read"),
         (["--from", str(LOG), "--queue", "kafka"], "one of columns, bullmq"),
         (["--from", str(LOG), "--column", "id"], "must be NAME=THEIRS"),
-        (["--from", str(LOG), "--column", "jobs=id"], "jobs is none of the columns"),
+        (["--from", str(LOG), "--column", "jobs=id"], "jobs is not"),
         (["--queue", "celery"], "require --from"),
     ],
 )
@@ -78,4 +78,4 @@ def test_lines_that_are_passed_over_are_told() -> None:
     lines = ['{"id": 1, "time": 1766491200}', '{"id": 2, "time": 1766491260,}', '{"id": 3, "time": 1766491300}']
     ran = run("doctor", "--from", "-", "-o", "json", stdin="\n".join(lines))
     assert ran.json["entries"] == 2
-    assert ran.json["notes"][0].endswith('(1): line 2 is no JSON: {"id": 2, "time": 1766491260,}')
+    assert ran.json["notes"][0].endswith('(1): line 2 is not JSON: {"id": 2, "time": 1766491260,}')

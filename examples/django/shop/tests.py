@@ -20,7 +20,7 @@ def sandbox() -> Sandbox:
 class SignUpTest(TransactionTestCase):
     """Uses TransactionTestCase because handlers have their own connections and see only committed data."""
 
-    def test_who_signs_up_gets_one_mail_though_the_mail_server_is_busy(self) -> None:
+    def test_welcome_email_is_retried_with_the_same_id(self) -> None:
         """The retry has the same ID, so the mail server can deduplicate."""
         with sandbox() as box, patch.object(jobs, "send_mail", side_effect=[False, True]) as sent:
             assert self.client.post("/customers", {"email": "ada@example.org"}).status_code == 201

@@ -29,7 +29,7 @@ _ROUNDED: Final = re.compile(r"\d(?:[.,]\d+)?E\+\d+", re.IGNORECASE)
 _LOCAL: Final = re.compile(
     r"(\d{1,2})([./-])(\d{1,2})\2(\d{4}),?[ T]+(\d{1,2}):(\d\d)(?::(\d\d)(?:[.,](\d{1,6})\d*)?)? ?([AaPp][Mm])?"
 )
-_AS_TEXT: Final = "export it anew, and do not save it from a spreadsheet, or format the column as text first"
+_AS_TEXT: Final = "export the log again without saving it from a spreadsheet, or format the column as text first"
 _KIBANA: Final = "%b %d, %Y @ %H:%M:%S.%f"
 _AS_ISO: Final = "write it as 2026-12-01T08:00:00Z, or as Unix time"
 _EARLIEST: Final = 10**9 * SECOND  # 2001; a smaller number is a spreadsheet serial date or not a time
@@ -55,7 +55,9 @@ def step(value: object, place: str) -> Step:
         return Step.DELIVERED if word[0] == "2" else Step.FAILED
     if word not in _STEPS:
         known = ", ".join(one.value for one in Step)
-        raise InvalidInput(f"{place}: {str(value)[:40]!r} is not what can happen", param="what", hint=f"say {known}")
+        raise InvalidInput(
+            f"{place}: {str(value)[:40]!r} is not a recognised status", param="what", hint=f"use one of: {known}"
+        )
     return _STEPS[word]
 
 
@@ -163,7 +165,7 @@ def _local(match: re.Match[str], text: str, place: str, day_first: bool | None) 
     if day_first is None and mark == ".":
         day_first = True
     if day_first is None and first != second and max(int(first), int(second)) <= 12:
-        raise _unread(text, place, "say --day-first or --month-first")
+        raise _unread(text, place, "pass --day-first or --month-first")
     if day_first is None:
         day_first = int(first) > 12
     day, month = (first, second) if day_first else (second, first)
@@ -172,7 +174,7 @@ def _local(match: re.Match[str], text: str, place: str, day_first: bool | None) 
     try:
         return _us(datetime(int(year), int(month), int(day), hours, int(minute), int(seconds or 0), micro, UTC))
     except ValueError:
-        raise _unread(text, place, "say --day-first or --month-first") from None
+        raise _unread(text, place, "pass --day-first or --month-first") from None
 
 
 def _us(moment: datetime) -> int:
@@ -182,4 +184,4 @@ def _us(moment: datetime) -> int:
 
 
 def _unread(text: str, place: str, hint: str) -> InvalidInput:
-    return InvalidInput(f"{place}: {text[:60]!r} is not a time that can be read", param="time", hint=hint)
+    return InvalidInput(f"{place}: {text[:60]!r} cannot be parsed as a time", param="time", hint=hint)

@@ -83,9 +83,7 @@ class Diagnosis:
 def examine(entries: Sequence[Entry]) -> Diagnosis:
     """Diagnose log entries given in any order. Raises :class:`InvalidInput` if there are none or too many."""
     if not 0 < len(entries) <= MAX_ENTRIES:
-        raise InvalidInput(
-            f"the log has {len(entries):,} entries; 1 to {MAX_ENTRIES:,} are examined at once", param="from"
-        )
+        raise InvalidInput(f"the log has {len(entries):,} entries; expected 1 to {MAX_ENTRIES:,}", param="from")
     found, kinds = deliveries(entries)
     groups: dict[tuple[str, tuple[Rule, ...]], list[tuple[Delivery, tuple[Finding, ...]]]] = defaultdict(list)
     for delivery in found:
@@ -114,15 +112,15 @@ def examine(entries: Sequence[Entry]) -> Diagnosis:
 def _notes(entries: Sequence[Entry], found: Sequence[Delivery], kinds: bool) -> list[str]:
     notes = []
     if kinds:
-        notes.append("the log's events are kinds, as order.paid is, and not single events: they say nothing of repeats")
+        notes.append("the event column holds event types such as order.paid, not event IDs, so it was ignored")
     elif not any(entry.event or entry.payload for entry in entries):
         notes.append(
-            "the log has neither events nor payloads: repeats under other IDs show only where the IDs are alike"
+            "the log has neither events nor payloads, so duplicates are detected only if their IDs are similar"
         )
     if not any(entry.attempt for entry in entries):
-        notes.append("the log numbers no attempts: a count that fell does not show")
+        notes.append("the log has no attempt numbers, so a reset attempt counter cannot be detected")
     if not any(entry.producer for entry in entries):
-        notes.append("the log does not say who enqueued: two producers do not show")
+        notes.append("the log has no producer column, so duplicate producers cannot be detected")
     if not shows_successes(found):
-        notes.append("no retry in the log succeeded, as if it held failures alone: whether retries help does not show")
+        notes.append("no retry in the log succeeded; it may hold only failures, so retry success was not checked")
     return notes

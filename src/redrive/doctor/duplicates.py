@@ -78,7 +78,7 @@ def _twins(pairs: Sequence[tuple[Accepted, Accepted]], schedules: Collection[str
     if len(names) > 1:
         evidence = f"{len(pairs):,} of its runs were started twice at once, by schedules {' and '.join(names)}"
         return Finding(Rule.TWO_PRODUCERS, evidence, f"redrive schedule pause {names[-1]} --reason ...")
-    evidence = f"{len(pairs):,} times the same payload came twice at once, under two keys: {some(keys)}"
+    evidence = f"{len(pairs):,} times the same payload was enqueued twice at once, under two keys: {some(keys)}"
     return Finding(Rule.TWO_PRODUCERS, evidence)
 
 

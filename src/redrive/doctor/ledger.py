@@ -131,7 +131,7 @@ def _unserved(tx: Tx, now: int) -> Iterator[Suspect]:
         if (handler, version) in served:
             continue
         waiting = tx.rows(sql("route_waiting"), (route, _WAITING))[0][0]
-        none = "no worker is running" if not live else f"no running worker has it with envelope version {version}"
+        none = "no worker is running" if not live else f"no running worker handles envelope version {version}"
         finding = Finding(Rule.NO_WORKER, none, "redrive envelope list" if live else "redrive worker")
         yield Suspect((finding,), Delivery("", f"handler {handler}", ()), waiting, 0, of_destination=True)
 
@@ -152,16 +152,16 @@ def _why_stuck(view: RedriveView, now: int) -> tuple[str, str] | None:
     if approval_ended or view.standing(now) is State.EXPIRED:
         if now - view.expires_at >= DAY:
             return None
-        what = "its approval ended" if approval_ended else "it expired"
-        return f"{what} at {clock(view.expires_at)}, before they had gone out", chosen_again(view.selection)
+        what = "its approval expired" if approval_ended else "it expired"
+        return f"{what} at {clock(view.expires_at)}, before the replay finished", chosen_again(view.selection)
     if view.awaits_approval and 2 * now > view.created_at + view.expires_at:
-        until = f"since {clock(view.created_at)}, until {clock(view.expires_at)}"
-        return f"it waits for somebody's approval {until}", f"redrive plan approve {view.id} --reason ..."
+        until = f"since {clock(view.created_at)}, expires at {clock(view.expires_at)}"
+        return f"awaiting approval {until}", f"redrive plan approve {view.id} --reason ..."
     since = view.decided_at or view.started_at or now
     if view.state is State.HALTED and now - since > HOUR:
-        why = f"it is halted since {clock(since)}: {view.decided_why}"
+        why = f"halted since {clock(since)}: {view.decided_why}"
         return why, f"redrive release resume {view.id} --reason ..."
     if view.state is State.RELEASING and now - since > HOUR + view.selected * view.pace.interval_ns // 500:
-        why = f"it has been releasing since {clock(since)}, twice as long as its rate needs, and an hour"
+        why = f"releasing since {clock(since)}, more than twice as long as expected at its rate"
         return why, f"redrive release watch {view.id}"
     return None

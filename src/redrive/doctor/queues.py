@@ -65,7 +65,7 @@ class Reader:
         theirs = {plain(name): plain(column) for column, name in self.columns.items()}
         if unknown := [column for column in self.columns if column not in COLUMNS]:
             raise InvalidInput(
-                f"{unknown[0]} is none of the columns", param="column", hint=f"they are {', '.join(COLUMNS)}"
+                f"{unknown[0]} is not a known column", param="column", hint=f"use one of: {', '.join(COLUMNS)}"
             )
         known = _KNOWN | set(theirs)
         rows = read(data, known, self.notes)
@@ -73,7 +73,7 @@ class Reader:
             rows = (Row(row.place, {theirs.get(name, name): it for name, it in row.cells.items()}) for row in rows)
         first = list(itertools.islice(rows, _LOOKED))
         if not first:
-            raise InvalidInput("the file names columns, and has no entries", param="from")
+            raise InvalidInput("the file has a header but no entries", param="from")
         queue = self.queue or (Queue.COLUMNS if theirs else _queue_of(first))
         if queue is Queue.COLUMNS and len(data) > _SHORTEST * MAX_ENTRIES:
             # Each row is one entry, and counting rows is much faster than parsing them.
@@ -87,10 +87,10 @@ class Reader:
             found += made
             _check_count(len(found))
         if passed:
-            self.notes.append(f"what has no time and no ID was passed over ({len(passed):,}): {passed[0]}")
+            self.notes.append(f"skipped rows with no time and no ID ({len(passed):,}): {passed[0]}")
         if not found:
             raise InvalidInput(
-                f"the log has no entry of {queue}", param="from", hint=f"its first row has: {', '.join(first[0].cells)}"
+                f"the log has no {queue} entries", param="from", hint=f"its first row has: {', '.join(first[0].cells)}"
             )
         return found
 
@@ -100,7 +100,7 @@ def _check_count(entries: int) -> None:
         raise InvalidInput(
             f"the log has more than {MAX_ENTRIES:,} entries",
             param="from",
-            hint="cut out a day, or the entries of one queue",
+            hint="export a single day or a single queue",
         )
 
 
@@ -111,9 +111,9 @@ def _queue_of(rows: Iterable[Row]) -> Queue:
                 return queue
     names = ", ".join(next((row.cells for row in rows), {}))
     raise InvalidInput(
-        f"no column says which job an entry is about; there are: {names}",
+        f"the log needs a job ID column and a time column; found: {names}",
         param="from",
-        hint="name yours: --column time=THEIRS --column id=THEIRS; docs/doctor.md has the columns",
+        hint="map your columns with --column time=NAME --column id=NAME; see docs/doctor.md",
     )
 
 

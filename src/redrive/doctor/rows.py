@@ -106,8 +106,8 @@ def read(data: bytes, known: Collection[str], notes: list[str]) -> Iterator[Row]
     if _OBJECT.search(text, 0, _LOG_HEAD):
         return _json(text, notes)
     raise _refused(
-        f"no line names two columns that are known; the first line is: {text.strip().splitlines()[0][:200]}",
-        "name yours: --column time=THEIRS --column id=THEIRS",
+        f"found no header with at least two known columns; the first line is: {text.strip().splitlines()[0][:200]}",
+        "map your columns with --column time=NAME --column id=NAME",
     )
 
 
@@ -158,7 +158,7 @@ def _csv(text: str, head: _Head, notes: list[str]) -> Iterator[Row]:
         if cells == head.cells or not "".join(cells).strip():
             continue
         if line == len(lines) and len(cells) < shortest:  # too few cells and no trailing newline
-            notes.append(f"line {line} was passed over: the file ends within it, as if it was cut off")
+            notes.append(f"line {line} was skipped because it appears to be cut off")
             return
         shortest = min(shortest or len(cells), len(cells))
         yield Row(f"line {line}", dict(zip(names, cells, strict=False)))
@@ -241,7 +241,7 @@ def _json(text: str, notes: list[str]) -> Iterator[Row]:
                 continue
             broken += 1
             rest = "" if at == 0 or text[at - 1] == "\n" else "the rest of "
-            first = first or f"{rest}line {line} is no JSON: {text[at : at + 60].splitlines()[0]}"
+            first = first or f"{rest}line {line} is not JSON: {text[at : at + 60].splitlines()[0]}"
             end = len(text) if end < 0 else end
         else:
             items = list(_objects(document))
@@ -255,11 +255,11 @@ def _json(text: str, notes: list[str]) -> Iterator[Row]:
                 yield Row(place, item)
         at = _after(text, end)
     if broken > found:
-        raise _refused(first, "give JSON Lines, one JSON document, or CSV")
+        raise _refused(first, "use JSON Lines, one JSON document, or CSV")
     if broken:
-        notes.append(f"what is no JSON was passed over ({broken:,}): {first}")
+        notes.append(f"skipped invalid JSON ({broken:,}): {first}")
     if in_list and not text.rstrip().endswith("]"):
-        notes.append("the file ends within a list, as if it was cut off: what is there was read")
+        notes.append("the file appears to be cut off inside a JSON array; the complete entries were read")
 
 
 def _after(text: str, at: int) -> int:

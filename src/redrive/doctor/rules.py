@@ -43,16 +43,16 @@ class Rule(enum.StrEnum):
 
 
 ADVICE: Final = {
-    Rule.ATTEMPTS_RISE: "stop what opens new budgets (below), then let one budget end the work",
-    Rule.SEVERAL_IDS: "make the ID from the event and the destination alone, so that the queue knows a repeat",
-    Rule.COUNT_FELL: "keep the count with the job: no deploy, restart or visibility timeout may begin it again",
-    Rule.TWO_PRODUCERS: "let one of them enqueue it, or let both make the same ID",
-    Rule.REPLAY_OF_REPLAY: "find out why the first replay failed, and mend that, before the next",
-    Rule.AGE_TOO_SHORT: "let the age outlast the delays between the attempts, or shorten the delays",
-    Rule.NEVER_SUCCEEDS: "give up at once on what no retry can mend; pause a destination that is down",
-    Rule.ONLY_JUST: "spread the attempts over a longer time: one more failure and these are lost",
-    Rule.NO_WORKER: "start a worker that has this handler, or cancel what waits for it",
-    Rule.STUCK_PLAN: "redrive plan show says more: approve it, resume it, end it, or plan its deliveries anew",
+    Rule.ATTEMPTS_RISE: "fix the cause of the new retry budgets (see below), so that the attempt limit applies",
+    Rule.SEVERAL_IDS: "derive the job ID from the event and destination only, so that the queue can deduplicate",
+    Rule.COUNT_FELL: "store the attempt count with the job, so that no deploy, restart or timeout resets it",
+    Rule.TWO_PRODUCERS: "enqueue from one producer only, or have both use the same job ID",
+    Rule.REPLAY_OF_REPLAY: "fix the cause of the first replay's failure before replaying again",
+    Rule.AGE_TOO_SHORT: "raise the maximum age to cover the retry delays, or shorten the delays",
+    Rule.NEVER_SUCCEEDS: "do not retry permanent failures, and pause a destination that is down",
+    Rule.ONLY_JUST: "spread the retries over a longer period; one more failure would have exhausted them",
+    Rule.NO_WORKER: "start a worker that has this handler, or cancel its pending deliveries",
+    Rule.STUCK_PLAN: "inspect the plan with redrive plan show, then approve, resume, end or recreate it",
 }
 """Default advice for each rule."""
 
@@ -89,7 +89,7 @@ def _attempts_rise(delivery: Delivery) -> str | None:
     permitted = limit * (1 + replays)
     if delivery.attempts < max(2 * permitted, permitted + EXCESS):
         return None
-    return f"{delivery.attempts:,} attempts for one delivery, where a budget has {limit:,}"
+    return f"{delivery.attempts:,} attempts for one delivery, but the limit is {limit:,}"
 
 
 def _several_ids(delivery: Delivery) -> str | None:
@@ -116,7 +116,7 @@ def _count_fell(delivery: Delivery) -> str | None:
         return None
     before, after = falls[0]
     old, new = before.first("release"), after.first("release")
-    deploy = f", as release {old} became {new}" if old and new and old != new else ""
+    deploy = f", when the release changed from {old} to {new}" if old and new and old != new else ""
     times = "" if len(falls) == 1 else f"{len(falls)} times, first "
     number = next(entry.attempt for entry in after.entries if entry.attempt)
     return f"the attempt number fell {times}from {before.highest} to {number} at {clock(after.at)}{deploy}"
@@ -141,7 +141,7 @@ def _age_too_short(delivery: Delivery) -> str | None:
         if entry.retry_at is not None and entry.expires_at is not None and entry.retry_at >= entry.expires_at
     ]
     over = late[0].expires_at if late else None
-    return None if over is None else f"its time was over at {clock(over)}, before its next attempt was due"
+    return None if over is None else f"it reached its maximum age at {clock(over)}, before the next retry was due"
 
 
 _OF_ONE: Final[dict[Rule, Callable[[Delivery], str | None]]] = {
@@ -173,7 +173,7 @@ def findings_of_destinations(deliveries: Sequence[Delivery]) -> Iterator[tuple[l
             one for one in saved if (allowed := one.budgets[-1].allowed) and 2 < allowed <= one.budgets[-1].attempts
         ]
         if len(last) >= MANY and 2 * len(last) >= len(saved):
-            evidence = f"{len(last):,} of {len(saved):,} retried deliveries succeeded on the last attempt that they had"
+            evidence = f"{len(last):,} of {len(saved):,} retried deliveries succeeded on the last attempt allowed"
             yield last, Finding(Rule.ONLY_JUST, evidence)
     yield from _double_schedules(deliveries)
 

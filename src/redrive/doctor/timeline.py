@@ -36,8 +36,8 @@ def _opening(budget: Budget, before: Budget | None) -> str:
         return budget.job + by
     if budget.opened is Opened.COUNTED_ANEW:
         was = before.first("release")
-        deploy = f", release {was} became {release}" if was and release and was != release else ""
-        return f"the same ID, and its attempts are counted anew{deploy}"
+        deploy = f", release changed from {was} to {release}" if was and release and was != release else ""
+        return f"same ID, attempt count reset{deploy}"
     if budget.opened is Opened.REPLAYED:
         return f"a replay{by}" if budget.job == before.job else f"a replay, {budget.job}{by}"
     failed = before.failed_at is not None and before.delivered_at is None and before.failed_at <= budget.at

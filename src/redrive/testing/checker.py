@@ -132,15 +132,15 @@ def check(
         problems += [Problem("lost", name, message) for message in _lost(ledger, name)]
         problems += [Problem("altered", name, message) for message in _handed_over(ledger, name, body)]
     for name in sorted(set(strangers)):
-        problems.append(Problem("unexpected", name, "it was seen, and is not on the ledger"))
+        problems.append(Problem("unexpected", name, "observed but not on the ledger"))
     watched = {WEBHOOK} if effects is None else None
     for name, case in ledger.cases.items():
         event = case.facts["event_id"]
         if name not in tried and (event is None or to_text("evt", event) not in tried):
-            problems.append(Problem("unexpected", name, "it is on the ledger, and nobody tried to hand it over"))
+            problems.append(Problem("unexpected", name, "on the ledger but not submitted by any producer"))
         if case.facts["disposition"] is None:
             if name not in acknowledged:
-                problems.append(Problem("lost", name, "it is in no disposition"))
+                problems.append(Problem("lost", name, "the delivery has no state"))
             continue
         rules = Rules(case, ledger, oracle=watched is None or case.facts["handler"] in watched)
         problems += [Problem(rule, name, message) for rule, message in rules.broken(now, drained, int(grace_s * 1e6))]
@@ -173,12 +173,12 @@ def _producer(lines: list[Mapping[str, Any]]) -> tuple[dict[str, str | None], se
 def _lost(ledger: Ledger, name: str) -> Iterator[str]:
     case = ledger.cases.get(name)
     if case is None or name not in ledger.identities:
-        yield "it was acknowledged, and is not on the ledger"
+        yield "acknowledged but not on the ledger"
     elif case.facts["disposition"] not in range(len(WORDS)):
-        yield "it was acknowledged, and is in no disposition"
+        yield "acknowledged but has no valid state"
 
 
 def _handed_over(ledger: Ledger, name: str, body: str | None) -> Iterator[str]:
     case = ledger.cases.get(name)
     if case is not None and body is not None and hashlib.sha256(case.facts["payload"]).hexdigest() != body:
-        yield "the stored payload is not the one that was handed over"
+        yield "the stored payload differs from the submitted payload"

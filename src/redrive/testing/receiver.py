@@ -210,7 +210,7 @@ class Receiver:
     def start(self) -> None:
         """Start the process and wait until it listens. Raises :class:`RuntimeError` if it does not."""
         if self._process is not None:
-            raise RuntimeError("the receiver is running")
+            raise RuntimeError("the receiver is already running")
         script, port_file = self.folder / "script.json", self.folder / "receiver.port"
         script.write_text(json.dumps(self._script))
         port_file.unlink(missing_ok=True)
@@ -304,20 +304,20 @@ def _repaired(path: Path) -> Path:
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the receiver from the command line."""
-    parser = argparse.ArgumentParser(prog="redrive.testing.receiver", description="record requests, then answer")
-    parser.add_argument("--log", type=Path, required=True, help="where to append what was seen, as JSON lines")
-    parser.add_argument("--script", type=Path, required=True, help="JSON: what to answer")
-    parser.add_argument("--port-file", type=Path, required=True, help="written once it listens")
+    parser = argparse.ArgumentParser(prog="redrive.testing.receiver", description="log requests, then respond")
+    parser.add_argument("--log", type=Path, required=True, help="JSON Lines file to append requests to")
+    parser.add_argument("--script", type=Path, required=True, help="JSON file of scripted responses")
+    parser.add_argument("--port-file", type=Path, required=True, help="file to write the port to once listening")
     parser.add_argument("--host", default="127.0.0.1")
     parser.add_argument("--port", type=int, default=0)
-    parser.add_argument("--secret", action="append", default=[], metavar="env:NAME", help="verify with it; repeatable")
+    parser.add_argument("--secret", action="append", default=[], metavar="env:NAME", help="signing secret; repeatable")
     parser.add_argument("--until-eof", action="store_true", help="stop when standard input ends")
     options = parser.parse_args(arguments)
     secrets = []
     for ref in options.secret:
         value = os.environ.get(ref.removeprefix("env:")) if ref.startswith("env:") else None
         if not value:
-            parser.error("--secret takes env:NAME of a variable that is set")
+            parser.error("--secret must be env:NAME, where NAME is a variable that is set")
         secrets.append(value)
     try:
         plan = Plan(json.loads(options.script.read_text()))

@@ -95,7 +95,7 @@ class Rules:
         for sighting in self.seen:
             start = self._started(sighting.fence)
             if start is None:
-                yield f"attempt {sighting.attempt} was seen, and has no reservation that was charged"
+                yield f"attempt {sighting.attempt} was seen but has no reservation that counts as an attempt"
             elif start[0] > sighting.at_us:
                 yield f"attempt {sighting.attempt} was seen {start[0] - sighting.at_us} us before its reservation"
             again[sighting.fence, sighting.began] += 1
@@ -117,7 +117,7 @@ class Rules:
         born = max(self.facts["first_due_at"], self.facts["first_queued_at"])
         grant = (policy.get("max_attempts"), born + policy.get("max_age", 0))
         if grant != (self.facts["max_attempts"], self.facts["deadline_at"]):
-            yield "the first budget is not the policy's"
+            yield "the first budget does not match the policy"
 
     def gaps(self) -> Iterator[str]:
         for generation in {attempt["generation"] for attempt in self.case.attempts}:
@@ -128,14 +128,14 @@ class Rules:
         for sighting in self.seen:
             start = self._started(sighting.fence)
             if start is not None and sighting.attempt != f"{start[1]}.{start[2]}":
-                yield f"it was seen as attempt {sighting.attempt}, and is {start[1]}.{start[2]}"
+                yield f"seen as attempt {sighting.attempt} but recorded as {start[1]}.{start[2]}"
 
     def fence(self) -> Iterator[str]:
         fences = [attempt["fence"] for attempt in self.case.attempts]
         if any(later <= earlier for earlier, later in pairwise(fences)):
-            yield f"attempts in order have the fences {fences}"
+            yield f"the fences of consecutive attempts do not increase: {fences}"
         if fences and max(fences) + (self.facts["leased_by"] is not None) > self.facts["fence"]:
-            yield f"fence {max(fences)} was used, and {self.facts['fence']} is the newest given out"
+            yield f"fence {max(fences)} was used, but the newest issued is {self.facts['fence']}"
         spans = [(attempt["started_at"], attempt["ended_at"]) for attempt in self.by_fence]
         if self.facts["leased_by"] is not None:
             spans.append((self.facts["started_at"], self.facts["leased_until"]))
@@ -145,7 +145,7 @@ class Rules:
         newest = 0
         for sighting in self.seen:
             if sighting.began and 0 < sighting.fence < newest:
-                yield f"fence {sighting.fence} was used after fence {newest} had been"
+                yield f"fence {sighting.fence} was used after fence {newest}"
             newest = max(newest, sighting.fence if sighting.began else 0)
 
     # Internal consistency of the history.
@@ -167,9 +167,9 @@ class Rules:
             attempts = self.case.of(generation)
             for attempt in attempts[:-1]:
                 if attempt["next_at"] is None:
-                    yield f"attempt {attempt['number']} of generation {generation} was the last, and others followed"
+                    yield f"attempt {attempt['number']} of generation {generation} was the last, but others followed"
             if generation < self.latest and self._end(generation) != _DEAD:
-                yield f"generation {generation} is not dead, and another one was opened"
+                yield f"generation {generation} is not dead, but another one was opened"
             ends = [t["fence"] for t in self.case.transitions if t["generation"] == generation and t["kind"] in _ENDS]
             if len(ends) > 1 or any(attempt["fence"] > end for attempt in attempts for end in ends):
                 yield f"something followed the end of generation {generation}"
@@ -220,19 +220,19 @@ class Rules:
                 continue
             if attempt["flags"] & _CONFIRMED:
                 if not any(sighting.effect for sighting in self.seen):
-                    yield f"attempt {attempt['number']} says that the effect was confirmed, and there is none"
+                    yield f"attempt {attempt['number']} is recorded as confirmed, but no effect was observed"
             elif not self._hits(attempt["fence"]):
-                yield f"attempt {attempt['number']} is recorded as delivered, and was never answered so"
+                yield f"attempt {attempt['number']} is recorded as delivered, but no success was observed"
         for transition in self.case.transitions:
             if transition["kind"] == "late_delivered" and not self._hits(transition["fence"]):
-                yield f"fence {transition['fence']} was delivered late, and was never answered so"
+                yield f"fence {transition['fence']} was delivered late, but no success was observed"
         plain = self.ledger.destinations.get(self.facts["destination"], {})
         if plain.get("overrides") or plain.get("acknowledge", "2xx") != "2xx":
             return
         for attempt in self.case.attempts:
             failed = attempt["outcome"] in ("retryable", "permanent") and self._end(attempt["generation"]) == _DEAD
             if failed and self._hits(attempt["fence"]) and not self._allowed(attempt["generation"]) > 1:
-                yield f"attempt {attempt['number']} succeeded, and is recorded as {attempt['outcome']}"
+                yield f"attempt {attempt['number']} succeeded but is recorded as {attempt['outcome']}"
 
     def _successes(self, generation: int) -> int:
         return sum(s.success for s in self.seen if s.attempt.partition(".")[0] == str(generation))
@@ -277,7 +277,7 @@ class Rules:
             elif letters and letters[0]["attempts"] != len(attempts):
                 yield f"its dead letter counts {letters[0]['attempts']} attempts, there were {len(attempts)}"
             elif letters and not self._cause(letters[0]["cause"], attempts, self.grants[generation][0]):
-                yield f"its dead letter says {letters[0]['cause']}, and its attempts do not"
+                yield f"the dead letter's cause {letters[0]['cause']} does not match the attempts"
 
     def _cause(self, cause: str, attempts: list[Row], most: int) -> bool:
         last = attempts[-1] if attempts else None

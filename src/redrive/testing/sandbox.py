@@ -101,7 +101,7 @@ class Sandbox:
         app._random = lambda: 0.5
         app.init()
         for name in app.known_schedules:
-            app.schedules.pause(name, reason="a sandbox runs what the test asks for")
+            app.schedules.pause(name, reason="schedules do not run automatically in a sandbox")
         return self
 
     def __exit__(self, *exc: object) -> None:

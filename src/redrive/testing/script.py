@@ -32,17 +32,17 @@ def _shares(path: str, entry: Mapping[str, Any]) -> list[tuple[float, Sequence[A
     if set(entry) == {"answers"}:
         return [(2.0, _answers(path, entry["answers"]))]
     if set(entry) != {"share"}:
-        raise ValueError(f"{path}: give answers or share")
+        raise ValueError(f"{path}: specify either answers or share")
     shares: list[tuple[float, Sequence[Answer]]] = []
     limit = 0.0
     for part, answers in entry["share"].items():
         if part != "default":
             if not 0 <= float(part) <= 1:
-                raise ValueError(f"{path}: a share is 0 to 1, not {part}")
+                raise ValueError(f"{path}: a share must be 0 to 1, not {part}")
             limit += float(part)
             shares.append((limit, _answers(path, answers)))
     if limit > 1 + 1e-9:
-        raise ValueError(f"{path}: the shares are more than 1 together")
+        raise ValueError(f"{path}: the shares add up to more than 1")
     return [*shares, (2.0, _answers(path, entry["share"].get("default", [OK])))]
 
 
@@ -54,7 +54,7 @@ def _answers(path: str, answers: Sequence[Answer]) -> Sequence[Answer]:
         others = set(answer) - kinds - {"effect"}
         allowed = {"headers", "delay_s", "body"} if kinds == {"status"} else set()
         if len(kinds) != 1 or not others <= allowed:
-            raise ValueError(f"{path}: not an answer: {answer!r}")
+            raise ValueError(f"{path}: invalid response: {answer!r}")
         if "status" in kinds and not 200 <= answer["status"] <= 599:
-            raise ValueError(f"{path}: not a status: {answer['status']}")
+            raise ValueError(f"{path}: status must be 200 to 599, not {answer['status']}")
     return answers

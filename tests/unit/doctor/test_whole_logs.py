@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+import re
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -119,7 +120,7 @@ def test_a_visibility_timeout_that_is_shorter_than_the_task() -> None:
     task = {"uuid": "a", "name": "shop.export", "args": "(1,)", "retries": 0, "type": "task-received"}
     lines = [task | {"timestamp": AT + 3600 * hour} for hour in range(8)]
     (suspect,) = examine(Reader().entries(saved(iter(lines)))).suspects
-    assert suspect.findings[0].evidence == "8 attempts for one delivery, where a budget has 1"
+    assert re.findall(r"\d+", suspect.findings[0].evidence) == ["8", "1"]
 
 
 @pytest.mark.promise("doctor-finds-loops", "doctor-knows-queues")
