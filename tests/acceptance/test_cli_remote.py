@@ -258,7 +258,7 @@ def fleet(far: Far) -> None:
     # Backfilled runs start one at a time, so the last burst may have enqueued one as it ended.
     for delivery in far("delivery", "list", "--handler", "report", "-o", "json").json["items"]:
         if delivery["disposition"] == "waiting":
-            far("delivery", "cancel", delivery["id"], "--reason", "not needed")
+            far("delivery", "cancel", delivery["id"], "--reason", "not needed", "--yes")
     assert "deliveries" in far("doctor").out
     assert "Jain" in far("figures", "--window", "1h").out
     assert "nothing is waiting for tenant default" in far("why", "--tenant", "default").out
