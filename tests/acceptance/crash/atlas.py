@@ -1,4 +1,4 @@
-"""Writes ``docs/crash-atlas.md`` from recorded runs: ``python -m tests.acceptance.crash.atlas``."""
+"""Generate ``docs/crash-atlas.md`` from recorded runs: ``python -m tests.acceptance.crash.atlas``."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from typing import Final
 
 from tests.acceptance.crash.conftest import databases
 from tests.acceptance.crash.rig import ROOT
-from tests.acceptance.crash.story import JOB, RUNS, WEBHOOK, Stories, Story, tell_all
+from tests.acceptance.crash.scenario import Scenario
+from tests.acceptance.crash.story import JOB, RUNS, WEBHOOK, Standing, Stories, Story, tell_all
 from tests.services.postgres import PostgresServer
 
 from redrive.process.failpoint import NAMES
@@ -17,51 +18,58 @@ from redrive.process.failpoint import NAMES
 PAGE: Final = ROOT / "docs" / "crash-atlas.md"
 
 WHERE: Final = {
-    "enqueue.before_commit": "in the producer, with everything written and COMMIT not yet called",
-    "enqueue.after_commit": "in the producer, after its COMMIT, before the caller has an answer",
-    "reserve.before_commit": "in the worker, with the attempt charged and leased and COMMIT not yet called",
-    "reserve.after_commit": "in the worker, after the COMMIT of a reservation, before its own loop knows of the lease",
-    "execute.before": "before the handler is called",
-    "connect.before": "with the request built and signed, before a connection is looked for",
-    "send.before": "on an open connection, immediately before the request is written",
-    "send.after": "after the sender has returned the whole answer",
-    "receive.head": "with the answer's head parsed, before its body is read",
-    "execute.after": "after the handler has returned its outcome, before the outcome goes to the ledger",
-    "close.before_commit": "with the outcome written and COMMIT not yet called",
-    "close.after_commit": "after the COMMIT of the outcome, before the worker knows that it is durable",
-    "close_in.before_commit": "in a handler's own transaction on the ledger's file, with its effect and its outcome "
-    "written and COMMIT not yet called",
-    "extend.before_commit": "in the heartbeat, with a lease extended and COMMIT not yet called",
-    "reap.before_commit": "in the reaper, with another worker's expired lease ended and COMMIT not yet called",
-    "reap.after_commit": "in the reaper, after the COMMIT that ended another worker's expired lease",
+    "enqueue.before_commit": "after the producer wrote the delivery, but before it committed",
+    "enqueue.after_commit": "after the producer committed, but before the call returned",
+    "reserve.before_commit": "after the worker wrote the attempt and its lease, but before it committed",
+    "reserve.after_commit": "after the worker committed the lease, but before it dispatched the attempt",
+    "execute.before": "before the handler was called",
+    "connect.before": "after the request was signed, but before a connection was acquired",
+    "send.before": "on an open connection, just before the request was written",
+    "send.after": "after the complete response was received",
+    "receive.head": "after the response headers were parsed, but before the body was read",
+    "execute.after": "after the handler returned, but before the outcome was written",
+    "close.before_commit": "after the worker wrote the outcome, but before it committed",
+    "close.after_commit": "after the outcome was committed, but before the worker learned of the commit",
+    "close_in.before_commit": "after the handler wrote its effect and outcome in one transaction, "
+    "but before it committed",
+    "extend.before_commit": "after the heartbeat extended a lease, but before it committed",
+    "reap.before_commit": "after the reaper reclaimed another worker's expired lease, but before it committed",
+    "reap.after_commit": "after the reaper reclaimed another worker's expired lease and committed",
 }
-"""Where each failpoint is."""
+"""The location of each failpoint."""
 
 _INTRO: Final = """# Crash atlas
 
-What becomes of a delivery when the process that works on it is killed: SIGKILL, no warning, no cleanup. Each section
-is one recorded run at one place in the code. A receiver in a process of its own wrote down every request before it
-answered it; the ledger was read right after the kill and again when a healthy worker had finished.
+This page shows how a delivery recovers when its process is killed with SIGKILL. Each section records test runs that
+crashed at one *failpoint*, a named location in the code.
 
-**The question most people come with:** a worker has sent the POST, the receiver has acted on it and answered 200, and
-the worker dies before it could write that down. See [close.before_commit](#close-before-commit): the attempt was
-charged before anything was sent, so the ledger still knows that it began. When the lease runs out, the reaper records
-it as `unknown` (it may have taken effect) with the category `worker_lost`, and the delivery is sent again, with the
-same delivery ID, so that the receiver can tell that it has seen it. Nothing is lost, and what came twice is explained.
+For example, suppose that a receiver processes a webhook and responds with 200, but the worker dies before it records
+the outcome ([close.before_commit](#close-before-commit)). The attempt is already in the ledger, which recorded it
+before the request was sent. When the lease expires, another worker's reaper records the outcome as `unknown` with the
+category `worker_lost`. The webhook is sent again with the same delivery ID, so the receiver can deduplicate it.
 
-How to read it: *leased* means that an attempt is charged and open; a lease of {lease:g} s that nobody extends is ended
-by the next worker's reaper. In each run the process was killed the first time it passed the failpoint, with nothing but
-webhooks or nothing but jobs to do; then the rest of {events} events and {jobs} Python jobs was handed over, and one
-healthy worker ran until nothing was left. The offline checker and `redrive verify` were clean after every run. One
-event is refused with 400 and one job refuses itself: these two dead letters belong to every run, and so does one
-attempt recorded unknown, for a request that is never answered. Times run from the kill and include handing over the
-rest and starting the Python process that works.
+## Method
 
-Every run was made twice: with the ledger in a SQLite file, which is what is told, and on a PostgreSQL server. What was
-different there is said beside it.
+1. Start a receiver in a separate process. It logs each request before it responds.
+2. Run only webhooks or only jobs, with a {lease:g} s lease. Kill the process when it first reaches the failpoint.
+3. Read the ledger and the logs of the receiver and handlers.
+4. Enqueue the rest of {events} events and {jobs} jobs, and run a new worker until all of them finish.
+5. Compare the logs with the ledger, and run `redrive verify`. Both checks passed after every run.
 
-Written by `python -m tests.acceptance.crash.atlas`; `make test` repeats the runs and compares.
+When you read the results:
 
+- Every run includes two intentional dead letters (a 400 response and a rejected job) and one intentional unknown
+  outcome (a request that gets no response).
+- A duplicate is *explained* if an earlier attempt was recorded as `unknown`.
+- Recovery time runs from the crash to the next attempt. It includes enqueueing the rest and starting the new worker.
+- Results are for SQLite unless labelled PostgreSQL. Every run was made on both.
+
+`python -m tests.acceptance.crash.atlas` generates this page. `make test` repeats the runs and compares the results.
+
+## Summary
+
+| Failpoint | Activity before the crash | Ledger after the crash | PostgreSQL | Recovery |
+|---|---|---|---|---|
 """
 
 
@@ -69,15 +77,11 @@ Runs = Mapping[tuple[str, str], Story]
 
 
 def render(stories: Runs, on_postgres: Runs) -> str:
-    """The page."""
-    from tests.acceptance.crash.scenario import Scenario
-
+    """Return the page as Markdown."""
     scenario = Scenario(0, "")
     events, jobs = sum(scenario.events.values()), sum(scenario.jobs.values())
     parts = [_INTRO.format(lease=scenario.lease, events=events, jobs=jobs)]
-    parts.append("| killed at | the outside has seen | the ledger says right after | on PostgreSQL | ")
-    parts.append("what happens next |\n|---|---|---|---|---|\n")
-    parts += [f"{row(stories[run], on_postgres[run])}\n" for run in RUNS]
+    parts += [f"{_row(stories[run], on_postgres[run])}\n" for run in RUNS]
     for name in NAMES:
         parts.append(f'\n<a id="{_anchor(name)}"></a>\n\n## {name}\n\nThe process died {WHERE[name]}.\n')
         kinds = [kind for kind in (WEBHOOK, JOB) if (name, kind) in stories]
@@ -85,14 +89,13 @@ def render(stories: Runs, on_postgres: Runs) -> str:
     return "".join(parts)
 
 
-def row(story: Story, on_postgres: Story) -> str:
-    """The failpoint's line of the table."""
+def _row(story: Story, on_postgres: Story) -> str:
     cells = [
-        f"{story.kind} at [{story.failpoint}](#{_anchor(story.failpoint)})",
-        seen(story),
-        ledger(story),
-        difference(story, on_postgres),
-        following(story),
+        f"[{story.failpoint}](#{_anchor(story.failpoint)}) ({story.kind})",
+        _activity(story, story.at_kill),
+        _ledger(story),
+        _difference(story, on_postgres),
+        _recovery(story),
     ]
     return f"| {' | '.join(cells)} |"
 
@@ -101,102 +104,89 @@ def _anchor(name: str) -> str:
     return name.replace(".", "-").replace("_", "-")
 
 
-def _requests(story: Story, items: tuple[tuple[str, str], ...]) -> str:
-    if story.kind == WEBHOOK:
-        return "; ".join(f"request {attempt}, answered {answer}" for attempt, answer in items)
-    words = {"start": "handler called", "effect": "effect made"}
-    return "; ".join(f"{words[step]} in attempt {attempt}" for attempt, step in items)
-
-
-def seen(story: Story) -> str:
-    """What had reached the outside when the process died."""
-    return _requests(story, story.at_kill.seen) or "nothing"
-
-
-def ledger(story: Story) -> str:
-    """The delivery on the ledger as the kill left it."""
-    standing = story.at_kill
-    closed = ", ".join(f"attempt {n} `{outcome}`/`{category}`" for n, outcome, category in standing.attempts)
-    if standing.disposition == "absent":
-        return "nothing: no such delivery"
-    if standing.disposition == "leased":
-        return f"leased: attempt {standing.attempt} is charged and open (fence {standing.fence})"
-    if closed:
-        return f"{standing.disposition}: {closed}"
-    return f"{standing.disposition}: nothing charged"
-
-
-def following(story: Story) -> str:
-    """What came of it."""
-    known = len(story.at_kill.attempts)
+def _activity(story: Story, standing: Standing) -> str:
+    """Describe the requests or handler steps that were logged outside the ledger."""
+    steps = {"start": "called the handler", "effect": "took effect"}
     parts = [
-        f"attempt {n} is recorded `{outcome}`/`{category}`" for n, outcome, category in story.at_end.attempts[known:]
+        f"attempt {attempt.removeprefix('0.')} "
+        + (f"reached the receiver (HTTP {result})" if story.kind == WEBHOOK else steps[result])
+        for attempt, result in standing.seen
     ]
+    return "; ".join(parts) or "none"
+
+
+def _outcomes(standing: Standing) -> list[str]:
+    return [f"attempt {n} recorded as `{outcome}` (`{category}`)" for n, outcome, category in standing.attempts]
+
+
+def _ledger(story: Story) -> str:
+    """Describe the delivery's state immediately after the crash."""
+    standing = story.at_kill
+    if standing.disposition == "absent":
+        return "no delivery"
+    if standing.disposition == "leased":
+        return f"leased, attempt {standing.attempt} in progress (fencing token {standing.fence})"
+    return f"{standing.disposition}, {', '.join(_outcomes(standing)) or 'no attempts used'}"
+
+
+def _recovery(story: Story) -> str:
+    parts = _outcomes(story.at_end)[len(story.at_kill.attempts) :]
     if story.at_kill.disposition == "absent":
-        parts.insert(0, "the producer, which has no answer, hands it over again, and it is accepted")
+        parts.insert(0, "the producer retried and created the delivery")
     elif story.failpoint.startswith("enqueue."):
-        parts.insert(0, "the producer, which has no answer, hands it over again, and gets the first delivery back")
-    if not parts:
-        return "nothing more: it had ended"
-    return f"{'; '.join(parts)}; it ends as {story.at_end.disposition}"
+        parts.insert(0, "the producer retried and got the existing delivery")
+    return "; ".join(parts) or "not needed"
 
 
-def difference(story: Story, other: Story) -> str:
-    """What the same kill left elsewhere, if it is not the same."""
-    told = [(seen(each), ledger(each)) for each in (story, other)]
-    return "the same" if told[0] == told[1] else "; ".join(told[1])
+def _difference(story: Story, other: Story) -> str:
+    """Describe the state of ``other`` after the crash, if it differs from that of ``story``."""
+    first, second = (f"{_activity(each, each.at_kill)}; {_ledger(each)}" for each in (story, other))
+    return "same state" if first == second else second
 
 
-def _elsewhere(story: Story, other: Story) -> str:
-    parts = [difference(story, other)]
-    if following(other) != following(story):
-        parts.append(f"then {following(other)}")
+def _violations(story: Story) -> str:
+    text = "{lost} lost, {unexplained} unexplained duplicates, {over_budget} over budget, {early} attempted early"
+    return text.format_map(story.summary)
+
+
+def _postgres(story: Story, other: Story) -> str:
+    parts = [_difference(story, other)]
+    if _recovery(other) != _recovery(story):
+        parts.append(f"then {_recovery(other)}")
     if other.next_start_ms is not None:
-        parts.append(f"its next attempt started {other.next_start_ms} ms after the kill")
-    s = other.summary
-    parts.append(
-        f"in the whole run lost {s['lost']}, duplicates unexplained {s['unexplained']}, over budget "
-        f"{s['over_budget']}, early {s['early']}"
-    )
-    return "; ".join(parts)
+        parts.append(f"recovery time {other.next_start_ms} ms")
+    return "; ".join([*parts, _violations(other)])
 
 
 def _section(story: Story, on_postgres: Story) -> str:
-    name = story.failpoint
-    subject = (
-        f"a webhook to the destination `{story.subject}`" if story.kind == WEBHOOK else f"a job for `{story.subject}`"
-    )
     totals = ", ".join(f"{count} {word}" for word, count in sorted(story.totals_at_kill.items())) or "none"
-    s = story.summary
-    lines = [
-        f"\n### {name}: {story.kind}\n\nIt was busy with {subject}.\n",
-        f"- **The outside had seen:** {seen(story)}.",
-        f"- **The ledger said right after:** {ledger(story)}. All deliveries: {totals}.",
-        f"- **What happened next:** {following(story)}.",
-    ]
-    if story.next_start_ms is not None:
-        lines.append(f"- **How long it took:** its next attempt started {story.next_start_ms} ms after the kill.")
-    both = _requests(story, story.at_end.seen)
-    lines.append(f"- **All that the outside saw of it:** {both or 'nothing'}.{_duplicate(story)}")
-    lines.append(
-        f"- **The whole run:** deliveries {s['deliveries']}, attempts {s['attempts']}, requests {s['requests']}, "
-        f"delivered {s['delivered']}, dead letters {s['dead']}, attempts recorded unknown {s['unknown']}, deliveries "
-        f"recovered from one {s['recovered']}, duplicates explained {s['duplicates_explained']}; lost {s['lost']}, "
-        f"duplicates unexplained {s['unexplained']}, over budget {s['over_budget']}, early {s['early']}."
+    run = (
+        "{deliveries} deliveries ({delivered} delivered, {dead} dead-lettered), {attempts} attempts "
+        "({unknown} unknown), {requests} requests. Recovered after an unknown outcome: {recovered}. "
+        "Explained duplicates: {duplicates_explained}"
     )
-    lines.append(f"- **On PostgreSQL:** {_elsewhere(story, on_postgres)}.")
-    return "\n".join(lines) + "\n"
+    facts = {
+        "Destination" if story.kind == WEBHOOK else "Handler": f"`{story.subject}`",
+        "Activity before the crash": _activity(story, story.at_kill),
+        "Ledger after the crash": f"{_ledger(story)}. All deliveries: {totals}",
+        "Recovery": f"{_recovery(story)}. Final state: {story.at_end.disposition}",
+        "Recovery time": None if story.next_start_ms is None else f"{story.next_start_ms} ms",
+        "All activity": _activity(story, story.at_end) + _duplicate(story),
+        "Run totals": run.format_map(story.summary),
+        "Violations": _violations(story),
+        "PostgreSQL": _postgres(story, on_postgres),
+    }
+    lines = "".join(f"- **{label}:** {text}.\n" for label, text in facts.items() if text)
+    return f"\n### {story.failpoint}: {story.kind}\n\n{lines}"
 
 
 def _duplicate(story: Story) -> str:
-    done = [answer for _, answer in story.at_end.seen if answer == "effect" or answer.startswith("2")]
-    if len(done) < 2:
-        return ""
-    return f" It succeeded {len(done)} times, under one delivery ID; the attempt recorded `unknown` explains it."
+    effects = sum(result == "effect" or result.startswith("2") for _, result in story.at_end.seen)
+    return f". This is an explained duplicate: {effects} successes with the same delivery ID" if effects > 1 else ""
 
 
 def structure(text: str) -> list[str]:
-    """What two runs must agree on: the headings, and of the table what holds whatever the timing."""
+    """Return the headings and table columns that do not depend on timing."""
     lines = []
     for line in text.splitlines():
         if line.startswith("| "):
@@ -208,20 +198,20 @@ def structure(text: str) -> list[str]:
 
 def main() -> None:
     with tempfile.TemporaryDirectory() as folder, PostgresServer.start(durable=False) as server:
-        on_sqlite = _told(tell_all(Path(folder, "sqlite")))
+        on_sqlite = _successful(tell_all(Path(folder, "sqlite")))
         with databases(server) as new:
-            on_postgres = _told(tell_all(Path(folder, "postgres"), new))
+            on_postgres = _successful(tell_all(Path(folder, "postgres"), new))
     PAGE.write_text(render(on_sqlite, on_postgres), encoding="utf-8")
     print(f"wrote {PAGE.relative_to(ROOT)}: {len(NAMES)} failpoints, {len(on_sqlite) + len(on_postgres)} runs")
 
 
-def _told(stories: Stories) -> dict[tuple[str, str], Story]:
-    told: dict[tuple[str, str], Story] = {}
+def _successful(stories: Stories) -> dict[tuple[str, str], Story]:
+    results: dict[tuple[str, str], Story] = {}
     for run, story in stories.items():
         if isinstance(story, BaseException):
             raise story
-        told[run] = story
-    return told
+        results[run] = story
+    return results
 
 
 if __name__ == "__main__":
