@@ -55,6 +55,7 @@ if TYPE_CHECKING:
     from redrive.worker.settings import WorkerSettings
 
 __version__ = "0.5.0.dev0"
+"""The installed version of redrive."""
 
 _HOMES = {
     "redrive.app": "Redrive",

@@ -1,0 +1,109 @@
+"""The references cover the public interface, and the documentation build rejects broken links."""
+
+from __future__ import annotations
+
+import importlib
+import re
+import shutil
+import subprocess
+import sys
+import tomllib
+from dataclasses import fields, replace
+from pathlib import Path
+
+import pytest
+from tests.unit.test_cli_help import COMMANDS
+
+from redrive.cleanup import options
+from redrive.config import limits, settings
+from redrive.config.parsers import READERS
+from redrive.domain.outcome import Category, OutcomeKind
+from redrive.domain.recovery_rules import RecoveryRules
+from redrive.errors import RedriveError
+from redrive.ledger.tables.retention import RetentionRules
+from redrive.scheduling.definition import OPTIONS
+
+ROOT = Path(__file__).parents[2]
+
+
+def section(page: str, heading: str) -> str:
+    text = (ROOT / "docs" / page).read_text(encoding="utf-8")
+    return text.split(f"# {heading}\n")[1].split("\n##")[0]
+
+
+def keys(page: str, heading: str) -> set[str]:
+    """Return the names in the first column of a section's tables."""
+    cells = re.findall(r"^\| (.*?) \| \S", section(page, heading), re.MULTILINE)
+    return set(re.findall(r"`([\w-]+)[^`]*`", " ".join(cells)))
+
+
+@pytest.mark.parametrize("package", ["redrive", "redrive.receiver", "redrive.testing"])
+def test_every_export_is_described(package: str) -> None:
+    for name in importlib.import_module(package).__all__:
+        assert section("python-api.md", f"`{package}.{name}`").strip()
+
+
+def test_every_command_and_option_is_listed() -> None:
+    shared = keys("cli.md", "Global options")
+    for path, command in COMMANDS.items():
+        if not command.hidden:
+            flags = {flag for one in command.params if not one.hidden for flag in one.opts if flag.startswith("-")}
+            assert flags <= shared | (set() if path == "redrive" else keys("cli.md", path)), path
+
+
+def test_every_setting_and_variable_is_listed() -> None:
+    expected = {
+        "Settings": set(settings.NAMES),
+        "Environment variables": settings._ABOUT_CONFIG,
+        "retention": {one.name for one in fields(RetentionRules)},
+        "limits": set(limits._LIMIT),
+        "breaker": {*limits._BREAKER, *limits._OTHERS},
+        "schedules": set(OPTIONS),
+        "recovery": {one.name for one in fields(RecoveryRules)},
+    }
+    assert {heading: keys("configuration.md", heading) for heading in expected} == expected
+    assert keys("sweeps.md", "Policy options") >= set(options._READERS)
+
+
+@pytest.mark.parametrize(
+    ("name", "required"),
+    [("retention", ""), ("breaker", ""), ("recovery", ""), ("limits", "[tenant.a]"), ("schedules", "[a]\nevery = 60")],
+)
+def test_documented_table_defaults_match_the_parsers(name: str, required: str) -> None:
+    defaults = re.findall(r"^\| `(\w+)` \| `(.+?)` \|", section("configuration.md", name), re.MULTILINE)
+    explicit = "\n".join([required, *(f"{key} = {value}" for key, value in defaults)])
+    assert defaults
+    documented, actual = (READERS[name](tomllib.loads(text), False) for text in (explicit, required))
+    if name == "schedules":  # Timings compare by identity.
+        documented["a"] = replace(documented["a"], timing=actual["a"].timing)
+    assert documented == actual
+
+
+def test_the_configuration_example_follows_the_documented_precedence(tmp_path: Path) -> None:
+    example = section("configuration.md", "Configuration").split("```")[1].removeprefix("toml")
+    (tmp_path / "redrive.toml").write_text(example + '[profile.prod.limits.all]\nrate = "600/m"')
+    loaded = settings.load(environ={"REDRIVE_PROCESSES": "2"}, cwd=tmp_path, profile="prod")
+    assert (loaded.app, loaded.environment, loaded.processes) == ("shop.tasks:app", "production", 2)
+    assert loaded.limits == limits.parse_limits({"all": {"rate": "600/m"}})
+
+
+def test_every_error_exit_code_and_category_is_listed() -> None:
+    errors = [RedriveError]
+    for error in errors:
+        errors += [one for one in error.__subclasses__() if one.__module__.startswith("redrive.")]
+    assert {error.code for error in errors} <= keys("errors.md", "Error codes")
+    assert {str(error.exit_status) for error in errors} <= keys("cli.md", "Exit codes")
+    assert keys("errors.md", "Outcomes") == set(OutcomeKind)
+    assert keys("errors.md", "Categories") == set(Category)
+
+
+@pytest.mark.parametrize(("link", "status"), [("../example.py", 0), ("../missing.py", 1), ("index.md#missing", 1)])
+def test_the_site_builds_only_with_valid_links(tmp_path: Path, link: str, status: int) -> None:
+    shutil.copy(ROOT / "mkdocs.yml", tmp_path)
+    (tmp_path / "example.py").write_text("print(1)\n")
+    (tmp_path / "docs").mkdir()
+    (tmp_path / "docs/index.md").write_text(f"# Manual\n\n[A link]({link}) and `code[0](argument)`.\n")
+    command = [sys.executable, ROOT / "tools/build_docs.py", tmp_path]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    assert done.returncode == status, done.stdout + done.stderr
+    assert (tmp_path / "build/docs/site/repository/example.py.html").exists() == (status == 0)

@@ -1,0 +1,314 @@
+"""Generate the configuration, CLI, Python API and error references from the code.
+
+Replaces the text between ``<!-- generated: NAME -->`` and ``<!-- end -->`` in each page with the result of the function
+NAME. Fails if an entry has no description.
+"""
+
+from __future__ import annotations
+
+import argparse
+import functools
+import json
+import re
+import subprocess
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+import griffe
+import typer
+from tree import report
+
+from redrive.cli.command import ALWAYS, GLOBAL, SETTINGS
+from redrive.cli.main import application
+from redrive.config.settings import Settings, env_of, flag_of
+from redrive.domain.outcome import Category
+
+ROOT = Path(__file__).resolve().parent.parent
+PAGES = ("configuration.md", "cli.md", "python-api.md", "errors.md")
+PACKAGES = ("redrive", "redrive.receiver", "redrive.testing", "redrive.client", "redrive.console", "redrive.api")
+BLOCK = re.compile(r"(<!-- generated: (\w+) ?(\S*) -->\n).*?(<!-- end -->)", re.DOTALL)
+MISSING = "(no description)"
+
+
+# Markdown.
+
+
+def prose(text: str) -> str:
+    """Convert a docstring or help text to Markdown."""
+    parts = re.split(r"::\n\n((?:    .*\n*)+)", text)
+    for index, part in enumerate(parts):
+        if index % 2:
+            parts[index] = f":\n\n{part}" if parts[index - 1][-1:].strip() else part
+            continue
+        part = re.sub(r":\w+:`(?:~[\w.]+\.)?(.+?)`", r"`\1`", part).replace("``", "`")
+        # Outside code spans, format options as code and escape Markdown's special characters.
+        part = re.sub(r"`[^`]*`|(?<![\w-])(--[a-z][a-z-]*)", lambda m: f"`{m[1]}`" if m[1] else m[0], part)
+        parts[index] = re.sub(r"`[^`]*`|[<*]", lambda m: {"<": "&lt;", "*": r"\*"}.get(m[0], m[0]), part)
+    return "".join(parts).strip()
+
+
+def table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
+    """Format a table, or return an empty string if there are no rows."""
+    cells = [[" ".join(str(cell).split()).replace("|", r"\|") for cell in row] for row in rows]
+    return "\n".join(f"| {' | '.join(row)} |" for row in (header, ["---"] * len(header), *cells)) if cells else ""
+
+
+# Docstrings.
+
+
+@functools.cache
+def source() -> Any:
+    """Parse the package and return its objects, indexed by dotted path."""
+    return griffe.load("redrive", search_paths=[ROOT / "src"], allow_inspection=False).modules_collection
+
+
+def sections(item: Any, kind: str) -> list[Any]:
+    """Return the contents of a docstring's sections of one kind, such as ``text`` or ``raises``."""
+    options = {"warnings": False, "returns_multiple_items": False, "returns_named_value": False}
+    parsed = item.docstring.parse("google", **options) if item.docstring else []
+    values = [section.value for section in parsed if section.kind.value == kind]
+    return [entry for value in values for entry in (value if isinstance(value, list) else [value])]
+
+
+def description(item: Any) -> str:
+    """Return the free text of a docstring."""
+    return prose("\n\n".join(sections(item, "text")))
+
+
+def attributes(cls: Any) -> dict[str, str]:
+    """Return the descriptions in a class's ``Attributes`` section, by name."""
+    return {entry.name: prose(entry.description) for entry in sections(cls, "attributes")}
+
+
+def classes(module: Any) -> Iterator[Any]:
+    """Yield the classes that a module and its submodules define."""
+    for member in module.members.values():
+        if not member.is_alias:
+            yield from classes(member) if member.is_module else [member] if member.is_class else []
+
+
+# Configuration and errors.
+
+
+def settings() -> Iterator[str]:
+    """List the top-level settings."""
+    described = attributes(source()["redrive.config.settings.Settings"])
+    rows = []
+    for name, value, _ in Settings(actor="user@host").items():
+        overrides = f"`{env_of(name)}`, `{flag_of(name)}`" if name in SETTINGS else "File only"
+        default = "Unset" if value is None else f"`{json.dumps(value)}`"
+        if name not in SETTINGS or name == "retention":
+            default = f"See [{name}](#{name})"
+        rows.append((f"`{name}`", default, described.get(name, MISSING), overrides))
+    yield table(("Setting", "Default", "Description", "Variable and option"), rows)
+
+
+def errors() -> Iterator[str]:
+    """List every exception that defines an error code."""
+    base = source()["redrive.errors.RedriveError"]
+    rows = [
+        (
+            f"`{cls['code'].value[1:-1]}`",
+            f"`{cls.name}`",
+            "CLI only" if cls.path.startswith("redrive.cli.") else cls["http_status"].value,
+            cls["exit_status"].value,
+            description(cls) or MISSING,
+        )
+        for cls in classes(source()["redrive"])
+        if "code" in cls.members and base in (cls, *cls.mro())
+    ]
+    yield table(("Code", "Exception", "HTTP", "Exit", "Description"), sorted(rows))
+
+
+def values(path: str) -> Iterator[str]:
+    """List the members of a string enum."""
+    members = [member for name, member in source()[path].members.items() if name.isupper()]
+    yield table(("Value", "Description"), [(f"`{one.value[1:-1]}`", description(one) or MISSING) for one in members])
+
+
+# CLI.
+
+
+@functools.cache
+def cli() -> Any:
+    """Return the root command."""
+    return typer.main.get_command(application())
+
+
+def parameters(params: Iterable[Any]) -> str:
+    """Format a command's arguments and options."""
+    rows = []
+    for one in params:
+        value = one.metavar or one.name.upper()
+        names = [value]
+        if one.param_type_name == "option":
+            names = [*one.opts, *one.secondary_opts]
+            names[0] += "" if one.is_flag or one.count else f" {value.replace('|', '/')}"
+        notes = [prose(one.help or MISSING).removesuffix(".")]
+        choices = one.type_descriptor.choices or ()
+        if set(choices) == set(Category):
+            notes.append("See [categories](errors.md#categories)")
+        elif not all(choice in notes[0] for choice in choices):
+            notes.append("One of " + ", ".join(f"`{choice}`" for choice in choices))
+        if one.required:
+            notes.append("Required")
+        elif one.show_default and one.default and "default:" not in notes[0]:
+            notes.append(f"Default: `{one.default}`")
+        if not one.hidden:
+            rows.append((", ".join(f"`{name}`" for name in names), ". ".join(notes) + "."))
+    return table(("Argument or option", "Description"), rows)
+
+
+def global_options() -> Iterator[str]:
+    """List the options of the root command."""
+    yield parameters(cli().params)
+
+
+def commands() -> Iterator[str]:
+    """Describe every command, grouped as in ``--help``."""
+    groups: dict[str, list[str]] = {}
+    for name in cli().list_commands(None):
+        groups.setdefault(cli().get_command(None, name).rich_help_panel, []).append(name)
+    links = [", ".join(f"[`{name}`](#redrive-{name})" for name in names) for names in groups.values()]
+    yield table(("Task", "Commands"), zip(groups, links, strict=True))
+    for title, names in groups.items():
+        yield f"## {title}"
+        for name in names:
+            yield from command(f"redrive {name}", cli().commands[name])
+
+
+def command(path: str, item: Any) -> Iterator[str]:
+    """Describe a command and its subcommands."""
+    yield f"### {path}"
+    for paragraph in (item.help or MISSING).split("\n\n"):
+        example = paragraph.removeprefix("Example: ")
+        yield prose(paragraph) if example == paragraph else f"```sh\n{example}\n```"
+    shared = {tuple(one.opts) for one in cli().params if one.name in (*ALWAYS, *GLOBAL)}
+    yield parameters(one for one in item.params if tuple(one.opts) not in shared)
+    for name, child in getattr(item, "commands", {}).items():
+        if not child.hidden:
+            yield from command(f"{path} {name}", child)
+
+
+# Python API.
+
+
+def python_api() -> Iterator[str]:
+    """Describe the exports, the management APIs, and the types that their signatures name."""
+    listed: dict[str, Any] = {}
+    for package in PACKAGES:
+        module = source()[package]
+        yield f"## Package {package}"
+        for name in sorted(module.exports or module.imports, key=lambda name: (name != "Redrive", name)):
+            listed[module[name].canonical_path] = module[name]
+            yield from definition(f"{package}.{name}", module[name])
+    yield "## Management APIs"
+    for name, member in sorted(source()["redrive.app.Redrive"].members.items()):
+        for cls in named_types([member.annotation] if "property" in member.labels else []):
+            if cls.canonical_path not in listed:
+                listed[cls.canonical_path] = cls
+                yield from definition(f"app.{name}", cls, constructor=False)
+    yield "## Argument and result types"
+    methods = [one for cls in listed.values() if cls.is_class for one in public(cls) if one.is_function]
+    hints = [hint for one in methods for hint in (one.returns, *(each.annotation for each in one.parameters))]
+    for name, path in sorted({(cls.name, cls.canonical_path) for cls in named_types(hints)}):
+        if path not in listed:
+            yield from (f"### {name}", description(source()[path]), f"Defined in `{path.rpartition('.')[0]}`.")
+            yield fields(source()[path])
+
+
+def named_types(hints: Iterable[Any]) -> Iterator[Any]:
+    """Yield redrive's classes that appear in type annotations."""
+    for hint in hints:
+        for part in hint.iterate(flat=True) if isinstance(hint, griffe.Expr) else ():
+            path = "" if isinstance(part, str) else part.canonical_path
+            if path.startswith("redrive.") and source()[path].is_class:
+                yield source()[path]
+
+
+def public(cls: Any) -> list[Any]:
+    """Return a class's public members. Exceptions omit inherited members, which their base class describes."""
+    is_exception = any("Exception" in str(name) for base in cls.mro() for name in base.bases)
+    return [one for name, one in (cls.members if is_exception else cls.all_members).items() if name[0] != "_"]
+
+
+def fields(cls: Any) -> str:
+    """List a class's fields, enum members and documented attributes."""
+    described = attributes(cls)
+    arguments = {one.name for one in sections(cls, "parameters")}
+    lines = []
+    for one in public(cls):
+        text = " ".join((described.get(one.name) or description(one)).split())
+        is_field = "dataclass" in cls.labels or "__init__" not in cls.all_members
+        if one.is_attribute and (text or (is_field and one.name not in arguments)):
+            hint = f": {one.annotation}" if one.annotation else ""
+            has_default = one.value and is_field and not str(one.value).startswith("field(")
+            default = f" = {one.value}" if has_default else ""
+            lines.append(f"- `{one.name}{hint}{default}`" + (f": {text}" if text else ""))
+    return "\n".join(lines)
+
+
+def definition(title: str, item: Any, *, constructor: bool = True, level: int = 3) -> Iterator[str]:
+    """Describe a class, function or constant."""
+    yield f"{'#' * level} `{title}`"
+    function = item.members.get("__init__") if item.is_class else item
+    if constructor and function is not None and function.is_function and function.lineno:  # 0 if generated
+        keyword = "async def" if "async" in function.labels else "def"
+        yield f"```python\n{keyword} {function.signature(return_type=True)}: ...\n```"
+    yield description(item) or MISSING
+    if item.is_class and (bases := [base for base in item.resolved_bases if base.name in source()["redrive"].exports]):
+        yield f"Subclass of `{bases[0].name}`."
+    yield table(
+        ("Argument", "Description"), [(f"`{one.name}`", prose(one.description)) for one in sections(item, "parameters")]
+    )
+    if item.is_class:
+        yield fields(item)
+    for kind in ("returns", "yields"):
+        yield from (f"**{kind.title()}:** {prose(one.description)}" for one in sections(item, kind))
+    yield from (f"**Raises** `{one.annotation}`: {prose(one.description)}" for one in sections(item, "raises"))
+    yield from (f"**{one.kind.title()}:** {prose(one.contents)}" for one in sections(item, "admonition"))
+    for method in sorted(public(item), key=lambda one: one.name) if item.is_class else ():
+        if method.is_function:
+            yield from definition(f"{title.removeprefix('redrive.')}.{method.name}", method, level=4)
+
+
+# Pages.
+
+
+def render(page: str) -> str:
+    """Return a page with its generated blocks brought up to date."""
+
+    def fill(match: re.Match[str]) -> str:
+        blocks = globals()[match[2]](*match[3].split())
+        return "\n\n".join([match[1].strip(), *filter(None, blocks), match[4]])
+
+    ruff = [sys.executable, "-m", "ruff", "format", "--stdin-filename", "page.md"]  # Wraps long signatures.
+    return subprocess.check_output(ruff, input=BLOCK.sub(fill, page), encoding="utf-8", cwd=ROOT)
+
+
+def main() -> int:
+    """Update or check the pages and return the exit code."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--check", action="store_true", help="fail if a page is out of date instead of updating it")
+    check = parser.parse_args().check
+    problems = []
+    for name in PAGES:
+        path = ROOT / "docs" / name
+        old = path.read_text(encoding="utf-8")
+        new = render(old)
+        heading = ""
+        for line in new.splitlines():
+            heading = line.lstrip("# ") if line.startswith("#") else heading
+            if MISSING in line:
+                problems.append(f"docs/{name}: add a docstring or help text for {heading}: {line}")
+        if not check:
+            path.write_text(new, encoding="utf-8")
+        elif new != old:
+            problems.append(f"docs/{name} is out of date: run `make docs`")
+    return report("reference", problems, f"{len(PAGES)} pages")
+
+
+if __name__ == "__main__":
+    sys.exit(main())
