@@ -867,7 +867,7 @@ def test_a_schedule_may_say_when_and_what_it_took_is_found_like_a_sweep(
         assert app.operations.retention().ran_at is not None
         with pytest.raises(NotFound):
             app.sweeps.show("ledger:2026-08-21T02:00Z")
-        with pytest.raises(InvalidInput, match="no sweep of a table"):
+        with pytest.raises(InvalidInput, match="not a cleanup policy"):
             app.sweeps.run("ledger")
     clean(desk)
 
