@@ -27,17 +27,17 @@ from redrive.cli.main import app
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 NOTES = {"harbour-homes": 2000, "oakfield": 900, "northgate": 400, "quayside": 12, "elm-court": 0}
-"""Notes that are older than the policy keeps them."""
+"""Number of expired notes per tenant."""
 YOUNG = 50
-"""Notes of each tenant that are not."""
+"""Number of unexpired notes per tenant."""
 COMMAND = typer.main.get_command(app)
-"""What ``redrive`` runs. In this process it takes a tenth of the time that as many programs would."""
+"""The ``redrive`` CLI. Running it in this process is ten times faster than starting subprocesses."""
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description="sweep a small SaaS database, on SQLite and on PostgreSQL")
     parser.add_argument("--only", choices=["sqlite", "postgres"])
-    parser.add_argument("--to", type=Path, default=ROOT / "build", metavar="FOLDER", help="where the pages go")
+    parser.add_argument("--to", type=Path, default=ROOT / "build", metavar="FOLDER", help="folder for HTML reports")
     options = parser.parse_args()
     options.to.mkdir(parents=True, exist_ok=True)
     for kind in ("sqlite", "postgres") if options.only is None else (options.only,):
@@ -45,7 +45,7 @@ def main() -> int:
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="redrive-cleanup-")))
             url = f"sqlite:///{folder}/agency.db" if kind == "sqlite" else postgres(stack)
             if url is None:
-                print("\nPostgreSQL's programs are not installed: SQLite alone was swept")
+                print("\nPostgreSQL is not installed, so its sweep was skipped")
                 continue
             print(f"\n=== {kind} ===")
             fill(url)
@@ -58,7 +58,7 @@ def main() -> int:
 
 
 def postgres(stack: ExitStack) -> str | None:
-    """The URL of a database on a private server that ends with this program; None if there is no PostgreSQL here."""
+    """Start a temporary PostgreSQL server and return a database URL, or None if PostgreSQL is not installed."""
     sys.path.append(str(ROOT))
     from tests.services.needs import Missing
     from tests.services.postgres import PostgresServer
@@ -95,7 +95,7 @@ def fill(url: str) -> None:
 
 
 def redrive(*arguments: str, expected: int = 0) -> str:
-    """Run a command and show it; what it printed."""
+    """Print and run a command, and return its output."""
     print(f"\n$ {shlex.join(('redrive', *arguments))}", flush=True)
     printed, status = io.StringIO(), 0
     try:
@@ -105,7 +105,7 @@ def redrive(*arguments: str, expected: int = 0) -> str:
         status = int(end.code or 0)
     print(printed.getvalue(), end="", flush=True)
     if status != expected:
-        raise SystemExit(f"it ended with {status}")
+        raise SystemExit(f"the command exited with status {status}")
     return printed.getvalue()
 
 
@@ -119,7 +119,7 @@ def sweep(page: Path) -> None:
     redrive("worker", "--burst")
     redrive("sweep", "report", name)
     redrive("sweep", "report", name, "--html", str(page))
-    print("\nAn invoice refers to a note of northgate. Its lines may go with the notes, so the policy says that now:")
+    print("\nAn invoice line blocks one of northgate's notes. To delete lines with their notes, add to the policy:")
     with Path("redrive.toml").open("a") as file:
         file.write('children = [{ table = "invoice_line", column = "viewing_note_id" }]\n')
     print('children = [{ table = "invoice_line", column = "viewing_note_id" }]')

@@ -4,7 +4,7 @@
     python examples/demo/run.py --keep FOLDER    in that folder, which is kept
     python examples/demo/run.py --check FOLDER   only the cross-check, on a kept folder
 
-Exits 0 only if every line of the cross-check is as promised.
+Exits 0 only if the cross-check finds no violation.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ WORKER = Path(__file__).with_name("worker.py")
 def main() -> int:
     parser = argparse.ArgumentParser(description="deliver, fail, crash and recover; then prove what happened")
     parser.add_argument("--keep", nargs="?", const="", metavar="FOLDER", help="keep the ledger and the logs")
-    parser.add_argument("--check", type=Path, metavar="FOLDER", help="only cross-check what --keep kept")
+    parser.add_argument("--check", type=Path, metavar="FOLDER", help="only cross-check a folder saved with --keep")
     options = parser.parse_args()
     if options.check is not None:
         if not (options.check / LEDGER).is_file():
@@ -54,7 +54,7 @@ def main() -> int:
 
 
 def demo(folder: Path) -> tuple[int, str]:
-    """The whole demo; returns the exit status and the delivery whose timeline was shown."""
+    """Run the demo. Return the exit status and the ID of the delivery whose timeline was shown."""
     begun = time.monotonic()
     secret = generate_secret()
     with Receiver(folder, script=ANSWERS, secrets=[secret]) as receiver, application(folder, receiver.port) as app:
@@ -84,7 +84,7 @@ def publish(app: Redrive, folder: Path) -> None:
     begun = time.monotonic()
     accepted = app.publish_many(batch)
     took = time.monotonic() - begun
-    # The producer's own account: what it was told is safe.
+    # The producer's independent record of acknowledged events.
     for event, publication in zip(batch, accepted, strict=True):
         log.acknowledged(publication.deliveries, hashlib.sha256(event.payload).hexdigest(), publication.event_id)
     log.close()
@@ -102,7 +102,7 @@ def publish(app: Redrive, folder: Path) -> None:
 
 
 def crash(folder: Path, app: Redrive, receiver: Receiver, secret: str) -> Kill:
-    """Start a worker, and SIGKILL it when it is in the middle of things."""
+    """Start a worker and SIGKILL it while requests are in flight."""
     worker = start(folder, receiver.port, secret)
     try:
         seen = wait_for_moment(worker, receiver)
@@ -113,14 +113,14 @@ def crash(folder: Path, app: Redrive, receiver: Receiver, secret: str) -> Kill:
 
 
 def wait_for_moment(worker: subprocess.Popen[bytes], receiver: Receiver) -> int:
-    """Wait until most events were tried once, and retries have just been received and not yet answered."""
+    """Wait until most events have had one attempt and a retry is in flight."""
     deadline = time.monotonic() + 20
     while time.monotonic() < deadline and worker.poll() is None:
         seen = receiver.requests()
         if len(seen) >= ORDERS + ORDERS // 2 and retrying(seen):
             return len(seen)
         time.sleep(0.01)
-    raise SystemExit("demo: the worker never got into the middle of its work")
+    raise SystemExit("demo: the worker exited or timed out before a retry was in flight")
 
 
 def retrying(seen: list[Seen]) -> bool:
@@ -130,11 +130,11 @@ def retrying(seen: list[Seen]) -> bool:
 
 
 def recover(folder: Path, port: int, secret: str, begun: float) -> None:
-    """Start another worker and let it drain: retries, expired leases and all."""
+    """Run a second worker until all retries and expired leases are processed."""
     started = time.monotonic()
     worker = start(folder, port, secret)
     try:
-        with show.working(f"worker {worker.pid} drains; leases of the dead one run out after {LEASE_S:g} s"):
+        with show.working(f"worker {worker.pid} is draining; the killed worker's leases expire after {LEASE_S:g} s"):
             status = worker.wait(LIMIT_S - (started - begun))
     except subprocess.TimeoutExpired:
         raise SystemExit("demo: the second worker did not finish in time") from None

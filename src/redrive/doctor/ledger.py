@@ -1,4 +1,4 @@
-"""The ledger's own rows as entries of a log, so that the same rules look at redrive's own work."""
+"""Converts ledger rows to log entries, so that the same rules apply to redrive's own deliveries."""
 
 from __future__ import annotations
 
@@ -29,18 +29,18 @@ from redrive.ledger.tables import redrives
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Row, Tx
 
-_DEFAULT: Final = "default"  # the tenant of whoever has none
+_DEFAULT: Final = "default"  # the tenant used when none is given
 NEWEST: Final = 10_000
-"""Deliveries that are looked at."""
+"""Number of most recent deliveries to examine."""
 _ATTEMPTS: Final = 100_000
 _WAITING: Final = 10_000
 _PLANS: Final = 100
 _EMPTY: Final = frozenset(payload_hash("application/json", body) for body in (b"{}", b"null", b"[]"))
-"""Payloads that say nothing: work that has one is told apart by its key alone."""
+"""Hashes of empty payloads. Deliveries with these payloads are distinguished only by key."""
 
 
 def examine_ledger(ledger: Ledger) -> Diagnosis:
-    """What is wrong with a ledger's newest deliveries and plans, and with what waits there for a worker."""
+    """Diagnose the newest deliveries, recent replay plans, and deliveries that no worker can handle."""
     estimate = ledger.estimate()
 
     def query(tx: Tx) -> Diagnosis:
@@ -75,7 +75,7 @@ def _payload(digest: bytes) -> str:
 
 
 def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, Target]) -> Iterator[Entry]:
-    """What there is to examine; ``targets`` gets each destination, by the name that the entries have for it."""
+    """Yield log entries for the rows, and add each destination to ``targets`` under its label."""
     names = Names(tx)
     first = rows[-1][0]
     generations = {
@@ -96,10 +96,10 @@ def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, Target]) -> Iterato
     aged = {tuple(row) for row in tx.rows(sql("doctor_aged"), (first, NEWEST))}
     for seq, generation, number, at, outcome, category, flags in tx.rows(sql("doctor_attempts"), (first, _ATTEMPTS)):
         if flags & Flag.TOLD_TO_WAIT or (seq, generation) not in generations:
-            continue  # it costs no attempt; or there were too many to read
+            continue  # not counted as an attempt, or its generation is beyond the row limit
         most, deadline, _ = generations[seq, generation]
         late: dict[str, Any] = {}
-        if (seq, generation) in aged:  # the newest attempt comes first, and is the one that had no next
+        if (seq, generation) in aged:  # rows are newest first, so this is the final attempt
             aged.discard((seq, generation))
             late = {"retry_at": deadline, "expires_at": deadline}
         step = Step.DELIVERED if outcome in SUCCESS else Step.FAILED
@@ -108,7 +108,7 @@ def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, Target]) -> Iterato
 
 
 def _doubled(tx: Tx, rows: Sequence[Row]) -> Iterator[Suspect]:
-    """Work that two producers or two schedules take for theirs."""
+    """Find work that two producers or two schedules both enqueue."""
     names = Names(tx)
     accepted = [
         Accepted(seq, at, _label(names, handler, tenant, destination), key, _payload(payload))
@@ -123,7 +123,7 @@ def _doubled(tx: Tx, rows: Sequence[Row]) -> Iterator[Suspect]:
 
 
 def _unserved(tx: Tx, now: int) -> Iterator[Suspect]:
-    """Work that no running worker can handle."""
+    """Find work that no running worker can handle."""
     live = tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))
     served = {(handler, version) for routes, _ in live for handler, version in json.loads(routes)}
     for (route,) in tx.rows(sql("routes_waiting"), (ROUTES,)):
@@ -131,13 +131,13 @@ def _unserved(tx: Tx, now: int) -> Iterator[Suspect]:
         if (handler, version) in served:
             continue
         waiting = tx.rows(sql("route_waiting"), (route, _WAITING))[0][0]
-        none = "no worker is running" if not live else f"no running worker has it with envelope version {version}"
+        none = "no worker is running" if not live else f"no running worker handles envelope version {version}"
         finding = Finding(Rule.NO_WORKER, none, "redrive envelope list" if live else "redrive worker")
         yield Suspect((finding,), Delivery("", f"handler {handler}", ()), waiting, 0, of_destination=True)
 
 
 def _stuck(tx: Tx, now: int) -> Iterator[Suspect]:
-    """Plans that nobody goes on with, though deliveries wait for them."""
+    """Find stalled replay plans that still have dead letters to replay."""
     for view in redrives.listed(tx, limit=_PLANS):
         stuck = _why_stuck(view, now) if view.progress.to_go else None
         dead = tx.rows(sql("doctor_left"), (view.number,))[0][0] if stuck else 0
@@ -147,21 +147,21 @@ def _stuck(tx: Tx, now: int) -> Iterator[Suspect]:
 
 
 def _why_stuck(view: RedriveView, now: int) -> tuple[str, str] | None:
-    """Why, and what to run."""
+    """Return the reason a plan is stuck and a command to run, or None if it is not stuck."""
     approval_ended = view.state is State.HALTED and not view.may_resume(now)
     if approval_ended or view.standing(now) is State.EXPIRED:
         if now - view.expires_at >= DAY:
             return None
-        what = "its approval ended" if approval_ended else "it expired"
-        return f"{what} at {clock(view.expires_at)}, before they had gone out", chosen_again(view.selection)
+        what = "its approval expired" if approval_ended else "it expired"
+        return f"{what} at {clock(view.expires_at)}, before the replay finished", chosen_again(view.selection)
     if view.awaits_approval and 2 * now > view.created_at + view.expires_at:
-        until = f"since {clock(view.created_at)}, until {clock(view.expires_at)}"
-        return f"it waits for somebody's approval {until}", f"redrive plan approve {view.id} --reason ..."
+        until = f"since {clock(view.created_at)}, expires at {clock(view.expires_at)}"
+        return f"awaiting approval {until}", f"redrive plan approve {view.id} --reason ..."
     since = view.decided_at or view.started_at or now
     if view.state is State.HALTED and now - since > HOUR:
-        why = f"it is halted since {clock(since)}: {view.decided_why}"
+        why = f"halted since {clock(since)}: {view.decided_why}"
         return why, f"redrive release resume {view.id} --reason ..."
     if view.state is State.RELEASING and now - since > HOUR + view.selected * view.pace.interval_ns // 500:
-        why = f"it has been releasing since {clock(since)}, twice as long as its rate needs, and an hour"
+        why = f"releasing since {clock(since)}, more than twice as long as expected at its rate"
         return why, f"redrive release watch {view.id}"
     return None

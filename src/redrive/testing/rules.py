@@ -1,4 +1,4 @@
-"""The checker's rules about one delivery: its entries, its state row and what the oracle saw of it, held together."""
+"""The checker's per-delivery rules, which compare the history, the state row and the observed attempts."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Final
 from redrive.testing.evidence import Case, Ledger, Row, Sighting
 
 WORDS: Final = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
-"""Dispositions by their stored number."""
+"""State names, indexed by their stored number."""
 
 _ENDS: Final = {"late_delivered": 2, "late_no_op": 3, "expired": 4, "withdrawn": 4, "cancelled": 5}
 _SUCCESS: Final = {"delivered": 2, "no_op": 3}
@@ -20,18 +20,18 @@ _DEAD: Final = 4
 _LATE, _CONFIRMED, _TOLD_TO_WAIT = 1, 8, 64
 _DEFERRAL_US: Final = 1_000_000
 _JITTER: Final = {"full": Fraction(0), "equal": Fraction(1, 2), "none": Fraction(1)}
-"""The least part of the backoff that a delay may be."""
+"""The minimum delay for each jitter mode, as a fraction of the backoff."""
 
 Found = Iterator[tuple[str, str]]
 
 
 def _waits(attempts: list[Row]) -> int:
-    """How many of them were told to wait: those cost nothing."""
+    """Count the attempts that the receiver asked to postpone, which do not use up the budget."""
     return sum(bool(attempt["flags"] & _TOLD_TO_WAIT) for attempt in attempts)
 
 
 class Rules:
-    """The rules about one delivery. All but ``fold`` and ``overdue`` judge by entries, not by the state row."""
+    """Checks one delivery. All rules except ``fold`` and ``overdue`` use the history, not the state row."""
 
     def __init__(self, case: Case, ledger: Ledger, *, oracle: bool) -> None:
         self.case, self.facts = case, case.facts
@@ -79,10 +79,10 @@ class Rules:
             counts["duplicates_explained"] += max(0, min(self._successes(generation), self._allowed(generation)) - 1)
         return counts
 
-    # What the oracle saw, against the reservations.
+    # Observed attempts compared with reservations.
 
     def _started(self, fence: int) -> tuple[int, int, int] | None:
-        """When a reservation was made, its generation and number; None when nothing says that it started."""
+        """Return a reservation's start time, generation and attempt number, or None if no start is recorded."""
         for attempt in self.case.attempts:
             if attempt["fence"] == fence:
                 return attempt["started_at"], attempt["generation"], attempt["number"]
@@ -95,7 +95,7 @@ class Rules:
         for sighting in self.seen:
             start = self._started(sighting.fence)
             if start is None:
-                yield f"attempt {sighting.attempt} was seen, and has no reservation that was charged"
+                yield f"attempt {sighting.attempt} was seen but has no reservation that counts as an attempt"
             elif start[0] > sighting.at_us:
                 yield f"attempt {sighting.attempt} was seen {start[0] - sighting.at_us} us before its reservation"
             again[sighting.fence, sighting.began] += 1
@@ -117,7 +117,7 @@ class Rules:
         born = max(self.facts["first_due_at"], self.facts["first_queued_at"])
         grant = (policy.get("max_attempts"), born + policy.get("max_age", 0))
         if grant != (self.facts["max_attempts"], self.facts["deadline_at"]):
-            yield "the first budget is not the policy's"
+            yield "the first budget does not match the policy"
 
     def gaps(self) -> Iterator[str]:
         for generation in {attempt["generation"] for attempt in self.case.attempts}:
@@ -128,14 +128,14 @@ class Rules:
         for sighting in self.seen:
             start = self._started(sighting.fence)
             if start is not None and sighting.attempt != f"{start[1]}.{start[2]}":
-                yield f"it was seen as attempt {sighting.attempt}, and is {start[1]}.{start[2]}"
+                yield f"seen as attempt {sighting.attempt} but recorded as {start[1]}.{start[2]}"
 
     def fence(self) -> Iterator[str]:
         fences = [attempt["fence"] for attempt in self.case.attempts]
         if any(later <= earlier for earlier, later in pairwise(fences)):
-            yield f"attempts in order have the fences {fences}"
+            yield f"the fences of consecutive attempts do not increase: {fences}"
         if fences and max(fences) + (self.facts["leased_by"] is not None) > self.facts["fence"]:
-            yield f"fence {max(fences)} was used, and {self.facts['fence']} is the newest given out"
+            yield f"fence {max(fences)} was used, but the newest issued is {self.facts['fence']}"
         spans = [(attempt["started_at"], attempt["ended_at"]) for attempt in self.by_fence]
         if self.facts["leased_by"] is not None:
             spans.append((self.facts["started_at"], self.facts["leased_until"]))
@@ -145,13 +145,13 @@ class Rules:
         newest = 0
         for sighting in self.seen:
             if sighting.began and 0 < sighting.fence < newest:
-                yield f"fence {sighting.fence} was used after fence {newest} had been"
+                yield f"fence {sighting.fence} was used after fence {newest}"
             newest = max(newest, sighting.fence if sighting.began else 0)
 
-    # What the entries say among themselves.
+    # Internal consistency of the history.
 
     def _end(self, generation: int) -> int | None:
-        """The disposition in which a generation ended, by its entries; None while it goes on."""
+        """Compute a generation's terminal state from its history. Return None if it is still active."""
         for transition in self.case.transitions:
             if transition["generation"] == generation and transition["kind"] in _ENDS:
                 return _ENDS[transition["kind"]]
@@ -159,7 +159,7 @@ class Rules:
         if attempts and (attempts[-1]["outcome"] in _SUCCESS or attempts[-1]["next_at"] is None):
             return _SUCCESS.get(attempts[-1]["outcome"], _DEAD)
         aged = any(row["generation"] == generation and row["cause"] == "age_exhausted" for row in self.case.dead)
-        # A wait after a deferral that would have outlasted the age budget leaves no attempt and no transition.
+        # A deferral that would exceed the maximum age leaves no attempt row and no transition row.
         return _DEAD if aged and self.facts["deferrals"] else None
 
     def terminal(self) -> Iterator[str]:
@@ -167,9 +167,9 @@ class Rules:
             attempts = self.case.of(generation)
             for attempt in attempts[:-1]:
                 if attempt["next_at"] is None:
-                    yield f"attempt {attempt['number']} of generation {generation} was the last, and others followed"
+                    yield f"attempt {attempt['number']} of generation {generation} was the last, but others followed"
             if generation < self.latest and self._end(generation) != _DEAD:
-                yield f"generation {generation} is not dead, and another one was opened"
+                yield f"generation {generation} is not dead, but another one was opened"
             ends = [t["fence"] for t in self.case.transitions if t["generation"] == generation and t["kind"] in _ENDS]
             if len(ends) > 1 or any(attempt["fence"] > end for attempt in attempts for end in ends):
                 yield f"something followed the end of generation {generation}"
@@ -207,7 +207,7 @@ class Rules:
         if not least <= delay <= most:
             yield f"attempt {attempt['number']} is followed by a wait of {delay} us, not {least} to {most}"
 
-    # What is claimed, against what the oracle saw.
+    # Recorded outcomes compared with observed outcomes.
 
     def _hits(self, fence: int) -> list[Sighting]:
         return [sighting for sighting in self.seen if sighting.fence == fence and sighting.success]
@@ -220,25 +220,25 @@ class Rules:
                 continue
             if attempt["flags"] & _CONFIRMED:
                 if not any(sighting.effect for sighting in self.seen):
-                    yield f"attempt {attempt['number']} says that the effect was confirmed, and there is none"
+                    yield f"attempt {attempt['number']} is recorded as confirmed, but no effect was observed"
             elif not self._hits(attempt["fence"]):
-                yield f"attempt {attempt['number']} is recorded as delivered, and was never answered so"
+                yield f"attempt {attempt['number']} is recorded as delivered, but no success was observed"
         for transition in self.case.transitions:
             if transition["kind"] == "late_delivered" and not self._hits(transition["fence"]):
-                yield f"fence {transition['fence']} was delivered late, and was never answered so"
+                yield f"fence {transition['fence']} was delivered late, but no success was observed"
         plain = self.ledger.destinations.get(self.facts["destination"], {})
         if plain.get("overrides") or plain.get("acknowledge", "2xx") != "2xx":
             return
         for attempt in self.case.attempts:
             failed = attempt["outcome"] in ("retryable", "permanent") and self._end(attempt["generation"]) == _DEAD
             if failed and self._hits(attempt["fence"]) and not self._allowed(attempt["generation"]) > 1:
-                yield f"attempt {attempt['number']} succeeded, and is recorded as {attempt['outcome']}"
+                yield f"attempt {attempt['number']} succeeded but is recorded as {attempt['outcome']}"
 
     def _successes(self, generation: int) -> int:
         return sum(s.success for s in self.seen if s.attempt.partition(".")[0] == str(generation))
 
     def _allowed(self, generation: int) -> int:
-        """1 + distinct attempts recorded unknown or late (contract 2.3)."""
+        """Return the maximum number of successes: 1 plus the attempts recorded as unknown or late."""
         doubtful = {
             attempt["fence"]
             for attempt in self.case.of(generation)
@@ -270,14 +270,14 @@ class Rules:
         for generation in self.grants:
             letters = [row for row in self.case.dead if row["generation"] == generation]
             back = any(row["kind"] == "withdrawn" and row["generation"] == generation for row in self.case.transitions)
-            want = int(self._end(generation) == _DEAD and not back)  # else the letter before it is open again
+            want = int(self._end(generation) == _DEAD and not back)  # withdrawal reopens the previous dead letter
             attempts = self.case.of(generation)
             if len(letters) != want:
                 yield f"generation {generation} has {len(letters)} dead letters, not {want}"
             elif letters and letters[0]["attempts"] != len(attempts):
                 yield f"its dead letter counts {letters[0]['attempts']} attempts, there were {len(attempts)}"
             elif letters and not self._cause(letters[0]["cause"], attempts, self.grants[generation][0]):
-                yield f"its dead letter says {letters[0]['cause']}, and its attempts do not"
+                yield f"the dead letter's cause {letters[0]['cause']} does not match the attempts"
 
     def _cause(self, cause: str, attempts: list[Row], most: int) -> bool:
         last = attempts[-1] if attempts else None
