@@ -14,6 +14,7 @@ from redrive.ledger.tables.retention import RetentionRules
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
+from redrive.queues.url import DATABASE, check_mechanism
 from redrive.runtime.registry import HandlerRegistry
 from redrive.worker.context import Context
 from redrive.worker.settings import WorkerSettings
@@ -51,6 +52,7 @@ class Redrive(HandlerRegistry):
     Args:
         ledger: URL of the SQLite or PostgreSQL database.
         environment: Environment name, which must match the one stored in the ledger.
+        mechanism: How idle workers learn of due deliveries: ``database``, or the URL of a Redis, RabbitMQ or SQS queue.
         worker: Worker settings, such as concurrency and lease duration.
         max_payload_bytes: Maximum payload size, up to 256 MiB. Defaults to 1 MiB.
         address_policy: SSRF policy for webhooks. By default, only public HTTPS on port 443 is allowed.
@@ -79,6 +81,7 @@ class Redrive(HandlerRegistry):
         ledger: str = "sqlite:///redrive.db",
         *,
         environment: str = "development",
+        mechanism: str = DATABASE,
         worker: WorkerSettings | None = None,
         max_payload_bytes: int = MIB,
         address_policy: AddressPolicy | None = None,
@@ -105,6 +108,7 @@ class Redrive(HandlerRegistry):
             schedules=schedules,
             random=random,
         )
+        self.mechanism = check_mechanism(mechanism)
         self.retention = None if retention is None else RetentionRules.parse(retention)
         self.configured_limits: Mapping[Gate, Limit] | None = None if limits is None else configured(limits)
         self.recovery = RecoveryRules.parse(recovery or {})

@@ -28,6 +28,7 @@ AT_THE_LEDGER: Final = {
     "migrate": (),
     "check": (),
     "up": (),
+    "relay": (),
     "worker": (),
     "metrics": (),
     "verify": (),

@@ -28,6 +28,7 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "ledger": [(f"sqlite:///{c}.db", f"sqlite:///{c}.db") for c in "abcde"],
     "environment": [(c, c) for c in ("prod", "staging", "qa", "dev2", "e")],
     "app": [(f"m{c}:app", f"m{c}:app") for c in "abcde"],
+    "mechanism": [(f"redis://127.0.0.1/{n}",) * 2 for n in range(5)],
     "slots": [(str(n), n) for n in (1, 2, 3, 4, 5)],
     "lease": [(f"{n}s", float(n)) for n in (1, 2, 3, 4, 5)],
     "reap": [(f"{n}ms", n / 1000) for n in (100, 200, 300, 400, 500)],

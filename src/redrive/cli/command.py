@@ -123,6 +123,12 @@ SETTINGS: Final[Mapping[str, Any]] = {
         "--check-schemas/--no-check-schemas",
         text="Validate payloads against their JSON Schema when publishing (default: off)",
     ),
+    "mechanism": _setting(
+        str | None,
+        "--mechanism",
+        text="URL of the Redis, RabbitMQ or SQS queue that wakes workers (default: database, which needs no broker)",
+        metavar="URL",
+    ),
     "log_format": _setting(
         str | None, "--log-format", text="Log format: text or json (default: text)", metavar="FORMAT"
     ),

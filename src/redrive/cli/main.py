@@ -109,7 +109,7 @@ Version = Annotated[
 
 _SECTIONS: Final = {
     "Set up": {"init": "setup", "migrate": "setup", "check": "setup", "config": "setup", "version": "setup"},
-    "Run workers": {"up": "worker", "worker": "worker"},
+    "Run workers": {"up": "worker", "worker": "worker", "relay": "worker"},
     "Send webhooks and run jobs": {
         "publish": "enqueue",
         "destination": "destination",

@@ -121,6 +121,10 @@ class Session:
                 recovery=settings.recovery,
                 check_schemas=settings.check_schemas,
             )
+        if settings.is_set("mechanism"):
+            app.mechanism = settings.mechanism
+        elif app.mechanism != settings.mechanism:
+            self._settings = settings.with_value("mechanism", app.mechanism, f"app {settings.app}")
         app.path = "cli"
         app.producer = f"cli:{settings.actor}"[:200]
         self._app = app

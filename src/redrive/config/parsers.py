@@ -12,6 +12,7 @@ from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.ledger.opening import check_url
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.queues.url import check_mechanism
 from redrive.scheduling.definition import parse_schedules
 from redrive.webhooks.guard import AddressPolicy
 from redrive.worker.settings import WorkerSettings
@@ -175,6 +176,7 @@ READERS: Final[Mapping[str, Callable[[Any, bool], Any]]] = {
     "environment": lambda raw, text: check_slug(raw, "environment"),
     "app": _app,
     "app_version": lambda raw, text: check_label(raw, "app_version"),
+    "mechanism": lambda raw, text: check_mechanism(raw),
     "slots": _count("slots"),
     "lease": _seconds("lease_s"),
     "reap": _seconds("reap_s"),

@@ -42,6 +42,7 @@ from redrive.domain.text import as_utf8
 from redrive.domain.values import check_label
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.queues.url import DATABASE, redacted
 from redrive.webhooks.guard import AddressPolicy
 from redrive.worker.settings import WorkerSettings
 
@@ -58,6 +59,8 @@ _TABLES: Final = frozenset({"retention", "limits", "breaker", "schedules", "reco
 _OTHER_NAMES: Final = {
     "allow_private": "allowed_private",
     "application": "app",
+    "broker": "mechanism",
+    "broker_url": "mechanism",
     "concurrency": "slots",
     "database": "ledger",
     "database_url": "ledger",
@@ -120,6 +123,7 @@ class Settings:
         check_schemas: Reject events that fail their JSON Schema when they are published.
         console: Host and port on which ``redrive up`` serves the console. None (written ``off``) disables it.
         log_format: Format of worker logs: ``text`` or ``json``.
+        mechanism: How idle workers learn of due deliveries: ``database``, or the URL of a Redis, RabbitMQ or SQS queue.
         origins: The source of each explicitly set value.
     """
 
@@ -152,6 +156,7 @@ class Settings:
     check_schemas: bool = False
     console: tuple[str, int] | None = ("127.0.0.1", 8787)
     log_format: str = "text"
+    mechanism: str = field(default=DATABASE, repr=False, kw_only=True)
     origins: Mapping[str, str] = field(default_factory=dict, compare=False)
 
     def origin(self, name: str) -> str:
@@ -174,6 +179,8 @@ class Settings:
                 value = "; ".join(f"{one.name}: {one.kind}" for one in value.values())
             elif name in _TABLES and value is not None:
                 value = told(value)
+            if name == "mechanism":
+                value = redacted(value)
             if name == "console":
                 value = OFF if value is None else ":".join(map(str, value))
             yield name, AS_SLOTS if name == "threads" and value is None else value, self.origin(name)

@@ -265,3 +265,30 @@ class Mechanism(Protocol):
     async def wait(self, routes: Sequence[tuple[str, int]], timeout_s: float) -> None:
         """Return when there may be work for ``routes``, or after ``timeout_s`` seconds."""
         ...
+
+
+TICKET: Final = "redrive"
+"""The body of every ticket. Workers never read it, so any message in the queue counts as a ticket."""
+
+
+class TicketQueue(Protocol):
+    """A broker's queue of tickets, each of which wakes one worker. Tickets may be lost or duplicated."""
+
+    depth_lags: bool
+    """Whether :meth:`depth` can be a minute out of date."""
+
+    async def send(self, count: int) -> None:
+        """Add ``count`` tickets."""
+        ...
+
+    async def take(self, timeout_s: int) -> bool:
+        """Remove one ticket, waiting up to ``timeout_s`` seconds for it. Return whether there was one."""
+        ...
+
+    async def depth(self) -> int:
+        """Return the number of waiting tickets."""
+        ...
+
+    async def close(self) -> None:
+        """Close the connection."""
+        ...

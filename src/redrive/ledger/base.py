@@ -57,6 +57,10 @@ class Ledger(WorkLedger, Protocol):
         """Finish queued writes and close every connection."""
         ...
 
+    def expire_connections(self, idle_s: float) -> None:
+        """Close server connections that have been unused for ``idle_s`` seconds. They reopen on demand. Blocks."""
+        ...
+
     # Enqueueing. ``rejected`` counts earlier rejected calls by error code and is stored in the same write.
 
     def take(self, order: Order[R], rejected: Mapping[str, int]) -> R:

@@ -1,1 +1,1 @@
-"""Queue backends, which dispatch due deliveries to workers. The ledger database is the only backend."""
+"""Mechanisms, which tell workers when to claim: by watching the ledger, or through tickets on a broker."""

@@ -43,21 +43,21 @@ def rest(app: Application, next_due_at: int | None, kept: Count) -> Rest:
 def due_elsewhere(app: Application) -> Count:
     """Count due deliveries that this application has no handler for."""
     ledger = app.ledger
-    return ledger.read_sync(lambda tx: fleet.due_elsewhere(tx, ledger.estimate(), _routes(app)))
+    return ledger.read_sync(lambda tx: fleet.due_elsewhere(tx, ledger.estimate(), routes_of(app)))
 
 
 def kept_back(app: Application) -> tuple[Count, int | None]:
     """Return the count of this application's due but blocked deliveries, and when the first is unblocked."""
     ledger = app.ledger
-    return ledger.read_sync(lambda tx: fleet.kept_back(tx, ledger.estimate(), _routes(app)))
+    return ledger.read_sync(lambda tx: fleet.kept_back(tx, ledger.estimate(), routes_of(app)))
 
 
 def is_idle(app: Application) -> bool:
     """Return whether this application's handlers have no waiting or running deliveries."""
-    return not asyncio.run(app.ledger.outstanding(_routes(app)))
+    return not asyncio.run(app.ledger.outstanding(routes_of(app)))
 
 
-def _routes(app: Application) -> list[fleet.Route]:
+def routes_of(app: Application) -> list[fleet.Route]:
     """Return the ``(handler, envelope version)`` pairs that this application can run."""
     routes = [(job.name, version) for job in app.job_handlers.values() for version in sorted(job.envelope_versions)]
     return [*routes, (WebhookHandler.name, CURRENT)]
@@ -68,5 +68,5 @@ def next_due(app: Application) -> Rest:
     kept, opens_at = kept_back(app)
     # Blocked deliveries are already due, so use their unblock time or the next future due time.
     after = app.ledger.estimate() if kept.count else -1
-    later = asyncio.run(app.ledger.next_due(_routes(app), after))
+    later = asyncio.run(app.ledger.next_due(routes_of(app), after))
     return rest(app, min((at for at in (later, opens_at) if at is not None), default=None), kept)

@@ -33,11 +33,14 @@ def background_jobs(app: Application, worker: Worker, disabling: Disabling, *, c
     """Return a worker's maintenance tasks. An isolated child only reaps and reports statistics."""
     jobs = [
         Job("reaping", app.worker_settings.reap_s, worker.reap),
-        Job("reporting statistics", REPORT_S, worker.report, urgent=worker.tally.urgent),
+        Job("reporting statistics", REPORT_S, worker.report, urgent=worker.tally.urgent, per_worker=True),
     ]
-    if child:
-        return jobs
-    jobs += [
+    return jobs if child else [*jobs, *shared_jobs(app, disabling)]
+
+
+def shared_jobs(app: Application, disabling: Disabling) -> list[Job]:
+    """Return the maintenance tasks that any one process can run for all workers."""
+    jobs = [
         Job("cleaning up pauses and limits", CLEANUP_S, in_thread(partial(clean_up, app.ledger))),
         Job("checking disabled destinations", DISABLING_S, in_thread(disabling.look)),
         Job("reconciling held deliveries", RECONCILE_S, in_thread(app.destinations.reconcile)),

@@ -29,12 +29,14 @@ from redrive.process.fork import forked
 from redrive.process.threads import LoopThreads, to_daemon_thread
 from redrive.producer.job_spec import scheduled
 from redrive.queues.database import DatabaseMechanism
+from redrive.queues.url import DATABASE
 from redrive.runtime import isolation as alone
 from redrive.runtime.backlog import Rest as Rest  # re-exported for compatibility with 0.3.0
 from redrive.runtime.backlog import kept_back, rest
 from redrive.runtime.gc_tuning import collected_less_often
 from redrive.runtime.periodic import background_jobs, check_schedules, schedules_retention
 from redrive.runtime.supervisor import LEAVE_S, end_within
+from redrive.runtime.ticket_worker import TicketWorker
 from redrive.scheduling.scheduler import Scheduler
 from redrive.webhooks.catalog import Catalog
 from redrive.webhooks.disabling import Disabling
@@ -146,7 +148,7 @@ def run(
                 restore_signals()
 
 
-def _enable_logs() -> None:
+def enable_logs() -> None:
     """Re-enable redrive's loggers.
 
     By default, ``logging.config.dictConfig`` disables existing loggers, which would hide handler errors from an
@@ -188,7 +190,7 @@ async def work(
     Raises:
         LedgerVersion: A newer release applied a breaking migration. The worker drains first.
     """
-    _enable_logs()
+    enable_logs()
     if schedules_retention(app):
         app.cleaning.serve_schedules()
     linger_s = _linger_s(linger, until_idle=until_idle, burst=burst)
@@ -199,10 +201,11 @@ async def work(
     ledger = app.ledger
     loop = asyncio.get_running_loop()
     if solo is None:
-        await _prepare_ledger(app, stop or asyncio.Event())
+        await prepare_ledger(app, stop or asyncio.Event())
     settings = app.worker_settings if solo is None else replace(app.worker_settings, slots=1, threads=None)
     catalog = Catalog(ledger, app.address_policy)
-    mechanism: Mechanism = DatabaseMechanism(ledger, app.random)
+    tickets = TicketWorker(app, temporary=burst or until_idle) if solo is None and app.mechanism != DATABASE else None
+    mechanism: Mechanism = DatabaseMechanism(ledger, app.random) if tickets is None else tickets.mechanism
     if solo is not None:
         mechanism = _ReportingMechanism(mechanism, solo)
 
@@ -218,7 +221,7 @@ async def work(
     async with _sender() as sender:
         handlers: dict[str, Handler] = dict(app.job_handlers)
         handlers[WebhookHandler.name] = _webhook_handler(app, catalog, sender, disabling)
-        scheduler = _scheduler(app, lambda: worker.number) if solo is None and app.known_schedules else None
+        scheduler = scheduler_of(app, lambda: worker.number) if solo is None and app.known_schedules else None
         worker = Worker(
             ledger,
             mechanism,
@@ -226,6 +229,7 @@ async def work(
             name=f"wrk_{secrets.token_hex(8)}" + ("" if solo is None else "_solo"),
             settings=settings,
             random=app.random,
+            dormant=lambda: tickets is not None and tickets.is_dormant(),
             sync_extend=ledger.extend_sync,
             sync_check=lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),
             grants=[Grant(job.name, job.write_version, job.policy) for job in app.job_handlers.values()],
@@ -240,11 +244,12 @@ async def work(
         jobs = background_jobs(app, worker, disabling, child=solo is not None)
         if scheduler is not None:
             jobs.append(Job("scheduling", SCHEDULE_S, in_thread(scheduler.tick)))
+        jobs = jobs if tickets is None else tickets.jobs(jobs, scheduler)
         maintenance = Maintenance(jobs, app.random, partial(take_turn, ledger))
         beside = []
         if stop is not None:
             beside.append(asyncio.create_task(_stop_when(stop, worker, children, settings.drain_s + 1.0)))
-        unsubscribe = ledger.subscribe(told)
+        unsubscribe = ledger.subscribe(told) if tickets is None or tickets.temporary else lambda: None
         try:
             if solo is not None:
                 _notify_parent(solo, alone.READY)
@@ -261,6 +266,8 @@ async def work(
             for task in beside:
                 task.cancel()
             await asyncio.gather(*beside, return_exceptions=True)
+            if tickets is not None:
+                await tickets.close(ran_out=worker.burst.spent)
             if not worker.retired:
                 app.hurry()
     if not worker.burst.spent:
@@ -279,7 +286,7 @@ def _linger_s(linger: float | timedelta | str, *, until_idle: bool, burst: bool)
     return linger_s
 
 
-async def _prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
+async def prepare_ledger(app: Application, stopping: asyncio.Event) -> None:
     """Finish interrupted enabling or disabling of destinations, and apply the configured limits."""
     with contextlib.suppress(LedgerBusy):  # a maintenance task retries this
         await unless(stopping, to_daemon_thread(app.destinations.reconcile))
@@ -304,7 +311,7 @@ def _webhook_handler(app: Application, catalog: Catalog, sender: Sender, disabli
     return WebhookHandler(catalog, sender, app.confirms, gone, tried, clock)
 
 
-def _scheduler(app: Application, number: Callable[[], int]) -> Scheduler:
+def scheduler_of(app: Application, number: Callable[[], int]) -> Scheduler:
     """Create the scheduler. ``number()`` returns the worker's ID in the ledger."""
     check_schedules(app)
     enqueue = partial(scheduled, app.job_handlers, app.max_payload_bytes)

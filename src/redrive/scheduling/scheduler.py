@@ -60,6 +60,12 @@ class Scheduler:
             return False  # a scheduling failure must not prevent the worker from exiting
         return self._look_at == 0
 
+    def declare(self, stop: threading.Event) -> None:
+        """Record this worker's schedules, so that leaving them to a relay is not mistaken for removing them. Blocks."""
+        self.look()  # first skip the due times of any period in which they really were removed
+        names = [schedule.name for schedule in self._known]
+        self._ledger.transact_sync(lambda tx, now: schedules.declare(tx, now, names), "maintenance")
+
     def tick(self, stop: threading.Event) -> None:
         """Process all schedules that are due. Blocks.
 

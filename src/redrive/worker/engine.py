@@ -59,6 +59,7 @@ class Worker:
         account: Groups the leases that one 429 response applies to. Defaults to grouping by destination.
         held_s: Seconds that a handler may block the event loop. Two lease durations later, leases are no longer
             extended.
+        dormant: Returns whether the worker is only waiting on a broker, and so needs fewer heartbeats.
     """
 
     def __init__(
@@ -78,6 +79,7 @@ class Worker:
         account: Account | None = None,
         held_s: float = UNBOUNDED_S,
         more: Callable[[], Awaitable[bool]] | None = None,
+        dormant: Callable[[], bool] = lambda: False,
     ) -> None:
         self._ledger = ledger
         self._mechanism = mechanism
@@ -90,6 +92,7 @@ class Worker:
         self._is_solo_child = solo
         self._solo_turns = SoloTurns(on_solo, settings.lease_s)
         self._held_s = held_s
+        self._dormant = dormant
         self._more = more
         """A final check for more work before an idle worker exits."""
         self._shut: Claimed | None = None
@@ -177,6 +180,7 @@ class Worker:
             self._random,
             ledger_time=self._ledger.estimate,
             lives=LoopWatchdog(self._held_s + 2 * self._settings.lease_s, alone=self._is_solo_child).lives,
+            dormant=self._dormant,
         )
         self._heartbeat.start()
         closing = self._record_outcomes()

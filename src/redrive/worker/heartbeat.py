@@ -50,7 +50,8 @@ class Heartbeat:
     """A thread that extends the leases in ``held()`` every ``min(lease_s / 3, MOST_S)`` seconds.
 
     Failed heartbeats are retried sooner, with jitter from ``random()`` in [0, 1). Nothing is extended while ``lives()``
-    is False. ``ledger_time()`` estimates ledger time in microseconds.
+    is False. ``ledger_time()`` estimates ledger time in microseconds. A ``dormant()`` worker without leases beats only
+    about every ``MOST_S`` seconds.
 
     After each heartbeat, ``check()`` may raise :class:`~redrive.errors.LedgerVersion` for an incompatible schema. The
     thread then calls ``refused(error)`` once and keeps extending leases while the worker drains.
@@ -67,6 +68,7 @@ class Heartbeat:
         *,
         ledger_time: Callable[[], int] = lambda: 0,
         lives: Callable[[], bool] = lambda: True,
+        dormant: Callable[[], bool] = lambda: False,
     ) -> None:
         self._extend = extend
         self._held = held
@@ -74,6 +76,7 @@ class Heartbeat:
         self._check = check
         self._refused = refused
         self._lives = lives
+        self._dormant = dormant
         self._interval_s = min(lease_s / 3, MOST_S)
         self._failures = Failures("heartbeat", random, logging.WARNING)
         self._retry_s = 0.0
@@ -133,6 +136,8 @@ class Heartbeat:
     def turn(self) -> None:
         """Send one heartbeat, update the health state and check the schema version."""
         if not self._lives():
+            return
+        if self._dormant() and self.healthy and not self._held() and lease_clock() < self._last + 0.9 * MOST_S:
             return
         ahead = _ahead(self._ledger_time())  # sample first, so the next heartbeat detects a jump during this one
         try:

@@ -31,6 +31,8 @@ class Job:
     """If set, only one worker runs the task per this many seconds. Each worker tries every ``every_s`` seconds."""
     urgent: asyncio.Event | None = None
     """An event that triggers an immediate run."""
+    per_worker: bool = False
+    """Whether every worker runs the task even when the mechanism is a broker. Otherwise only the relay does."""
 
 
 def in_thread(function: Callable[[threading.Event], T]) -> Callable[[], Awaitable[T]]:

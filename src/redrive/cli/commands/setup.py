@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import platform
 import sqlite3
 from collections.abc import Sequence
@@ -15,6 +16,8 @@ from redrive.cli.output import plural
 from redrive.cli.session import Session
 from redrive.errors import InvalidInput, RedriveError
 from redrive.ledger.checks import Finding, ok, retention, warning
+from redrive.queues import broker
+from redrive.queues.url import DATABASE
 
 if TYPE_CHECKING:
     from redrive.ledger.migrate import Migration
@@ -32,7 +35,7 @@ def register(app: typer.Typer) -> None:
     """Add the commands to the root."""
     command(app, "init")(init)
     command(app, "migrate")(migrate)
-    command(app, "check", settings=("retention",))(check)
+    command(app, "check", settings=("retention", "mechanism"))(check)
     command(app, "config", settings=[name for name in SETTINGS if name not in ("ledger", "environment", "app")])(config)
     command(app, "version")(version)
 
@@ -136,6 +139,8 @@ def check(session: Session) -> int | None:
 
     app = session.app()
     found = [*opening.look(app.url, app.environment), retention(app.retention), _authorities()]
+    if app.mechanism != DATABASE:
+        found.append(asyncio.run(broker.check(app.mechanism, app.environment)))
     well = all(one.state != "failed" for one in found)
     if not session.out.is_table:
         session.out.document({"ok": well, "checks": [one._asdict() for one in found]})

@@ -1,4 +1,4 @@
-"""``up`` and ``worker``: run and list workers."""
+"""``up``, ``worker`` and ``relay``: run and list workers."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 from redrive.ledger import opening
 from redrive.ledger.statements import sql
+from redrive.queues.url import DATABASE, redacted
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 
 _WORKER: Final = (
     "app_version",
+    "mechanism",
     "slots",
     "lease",
     "reap",
@@ -62,6 +64,7 @@ def register(app: typer.Typer) -> None:
     default(group, settings=(*_WORKER, "processes"))(worker)
     command(group, "list")(list_)
     app.add_typer(group, name="worker")
+    command(app, "relay", settings=("mechanism", "slots", "lease", "reap", "retention", "log_format"))(relay)
 
 
 def up(session: Session, until_idle: UntilIdle = False) -> int | None:
@@ -115,6 +118,24 @@ def worker(
     if session.settings.processes == 1:
         return _work(session, "worker", until_idle, stays)
     return _supervise(session, until_idle, stays)
+
+
+def relay(session: Session) -> int | None:
+    """Signal due work to a broker, so that workers can scale to zero.
+
+    Keeps one ticket in the mechanism's queue for each worker that is needed. Also runs schedules, replays and lease
+    recovery, but no deliveries. Use the same application and settings as the workers. You do not need this command
+    while at least one worker runs permanently.
+
+    Example: redrive relay --app shop.tasks:app --mechanism redis://localhost:6379/0
+    """
+    from redrive.runtime.dedicated_relay import run
+
+    session.out.log_as(session.settings.log_format)
+    app = session.app(handlers=True)
+    session.out.note(f"redrive relay: {app.ledger.where} ({app.environment}), mechanism {redacted(app.mechanism)}")
+    run(app)
+    return 0
 
 
 def _work(
@@ -208,17 +229,21 @@ def _summary(session: Session, app: Redrive) -> str:
     destinations = app.destinations.list()
     held = sum(not found.enabled for found in destinations)
     places = plural(len(destinations), "destination") + (f" ({held} disabled)" if held else "")
+    broker = "" if app.mechanism == DATABASE else f", mechanism {redacted(app.mechanism)}"
     return (
         f"{opening.where(app.url)} ({app.environment}), handlers {handlers}, {places}, "
-        f"{plural(settings.slots, 'slot')}, lease {settings.lease_s:g} s; Ctrl-C drains"
+        f"{plural(settings.slots, 'slot')}, lease {settings.lease_s:g} s{broker}; Ctrl-C drains"
     )
 
 
 def _supervise(session: Session, until_idle: bool, linger_s: float | None) -> int:
+    from redrive.queues.broker import Broker
     from redrive.runtime.supervisor import Supervisor
 
     app = session.app(handlers=True)
     app.ledger  # noqa: B018 - open it now, to fail once instead of in every child
+    if app.mechanism != DATABASE:
+        Broker(app.mechanism, app.environment)  # likewise for a missing client library
     count = session.settings.processes
     session.out.note(f"redrive worker: {count} processes, each: {_summary(session, app)}")
     drain = app.worker_settings.drain_s

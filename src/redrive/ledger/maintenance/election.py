@@ -16,3 +16,8 @@ def take_turn(ledger: Ledger, job: str, every_s: float) -> bool:
         lambda tx, now: tx.run(sql("maintenance_turn"), (job, now, now - every_us)), "maintenance"
     )
     return changed > 0
+
+
+def give_up_turn(ledger: Ledger, job: str) -> None:
+    """Let the next caller of :func:`take_turn` win immediately. Blocks."""
+    ledger.transact_sync(lambda tx, now: tx.run(sql("maintenance_forget"), (job,)), "maintenance")

@@ -61,6 +61,10 @@ class OrderWriter:
         self._uncounted: Counter[str] = Counter()
         self._lock = threading.Lock()
 
+    def expire_connections(self, idle_s: float) -> None:
+        """Close the connections that have been unused for ``idle_s`` seconds."""
+        self._connections.expire_connections(idle_s)
+
     def close(self) -> None:
         """Close the connection."""
         self._connections.close()

@@ -60,7 +60,8 @@ class Connections:
     def __init__(self, url: PostgresUrl, keep: int) -> None:
         self._url = url
         self._keep = keep
-        self._idle: queue.LifoQueue[tuple[psycopg.Connection[Any], QueryPlans]] = queue.LifoQueue()
+        self._idle: queue.LifoQueue[tuple[psycopg.Connection[Any], QueryPlans, float]] = queue.LifoQueue()
+        """Idle connections, each with the time of its last use."""
         self._closed = False
 
     @contextlib.contextmanager
@@ -92,7 +93,7 @@ class Connections:
     def _kept(self) -> tuple[psycopg.Connection[Any] | None, QueryPlans | None]:
         while True:
             try:
-                conn, plans = self._idle.get_nowait()
+                conn, plans, _ = self._idle.get_nowait()
             except queue.Empty:
                 return None, None
             if not conn.broken:
@@ -105,7 +106,14 @@ class Connections:
         if self._closed or self._idle.qsize() >= self._keep:
             conn.close()
         else:
-            self._idle.put((conn, plans))
+            self._idle.put((conn, plans, time.monotonic()))
+
+    def expire_connections(self, idle_s: float) -> None:
+        """Close the connections that have been unused for ``idle_s`` seconds."""
+        with self._idle.mutex:
+            idle = self._idle.queue
+            while idle and idle[0][2] <= time.monotonic() - idle_s:
+                idle.pop(0)[0].close()
 
     def close(self) -> None:
         """Close idle connections now, and borrowed connections when they are returned."""
@@ -185,3 +193,7 @@ class Dedicated:
         self._closed = True
         self._threads.shutdown(wait=True)
         self._connections.close()
+
+    def expire_connections(self, idle_s: float) -> None:
+        """Close the connections that have been unused for ``idle_s`` seconds."""
+        self._connections.expire_connections(idle_s)

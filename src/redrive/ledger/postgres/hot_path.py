@@ -53,6 +53,11 @@ class HotPath:
         self._turns: dict[int, Turns] = {}
         self._leftovers = Leftovers()
 
+    def expire_connections(self, idle_s: float) -> None:
+        """Close the connections that have been unused for ``idle_s`` seconds."""
+        for connection in (self._claims, self._closes, self._beats):
+            connection.expire_connections(idle_s)
+
     def close(self) -> None:
         """Finish queued work and close the connections."""
         for connection in (self._claims, self._closes, self._beats):

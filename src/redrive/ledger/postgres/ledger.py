@@ -110,6 +110,11 @@ class PostgresLedger:
         self._orders.close()
         self._transactions.close()
 
+    def expire_connections(self, idle_s: float) -> None:
+        self._notifier.close_idle()
+        for owner in (self._hot_path, self._orders, self._transactions):
+            owner.expire_connections(idle_s)
+
     # Enqueueing and publishing.
 
     def take(self, order: Order[R], rejected: Mapping[str, int]) -> R:

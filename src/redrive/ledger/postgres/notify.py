@@ -39,6 +39,14 @@ class Notifier:
         if self._listener is not None:
             self._listener.stop()
 
+    def close_idle(self) -> None:
+        """Stop listening if there is no subscriber. The next one starts a new listener."""
+        with self._lock:
+            if self._workers or self._listener is None:
+                return
+            listener, self._listener = self._listener, None
+        listener.stop()
+
     def subscribe(self, worker: Callable[[], None]) -> Callable[[], None]:
         """Call ``worker``, from any thread, when there may be new work. Return a function that unsubscribes."""
         url = self._transactions.url
@@ -58,7 +66,7 @@ class Notifier:
     @property
     def listening(self) -> bool:
         """Whether the LISTEN connection is active."""
-        return self._listener is not None and self._listener.connected
+        return (listener := self._listener) is not None and listener.connected
 
     def _on_notify(self) -> None:
         self.heard += 1

@@ -52,6 +52,10 @@ class Transactions:
         """Start a new connection pool, as a forked child must."""
         self._connections = Connections(self.url, KEPT)
 
+    def expire_connections(self, idle_s: float) -> None:
+        """Close the connections that have been unused for ``idle_s`` seconds."""
+        self._connections.expire_connections(idle_s)
+
     def close(self) -> None:
         """Close the connections."""
         self._connections.close()

@@ -23,6 +23,10 @@ SELECT ran_at FROM {schema}.maintenance WHERE job = $1::text
 INSERT INTO {schema}.maintenance AS m (job, ran_at) VALUES ($1::text, $2::bigint)
 ON CONFLICT (job) DO UPDATE SET ran_at = excluded.ran_at WHERE m.ran_at <= $3::bigint
 
+-- name: maintenance_forget
+-- $1 job
+DELETE FROM {schema}.maintenance WHERE job = $1::text
+
 -- name: maintenance_set_back (sqlite)
 -- After a clock repair, clamp maintenance run times to now. ?1 now
 UPDATE maintenance SET ran_at = ?1 WHERE ran_at > ?1

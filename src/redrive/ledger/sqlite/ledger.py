@@ -156,6 +156,9 @@ class SqliteLedger:
     async def run_in_async(self, connection: Any, operation: AnyOperation[T]) -> T:
         return await run_in_async(connection, self.path, self.environment, self.clock, operation)
 
+    def expire_connections(self, idle_s: float) -> None:
+        """Keep the connections, which occupy no server."""
+
     def subscribe(self, listener: Callable[[], None]) -> Callable[[], None]:
         def committed(point: str) -> None:
             if point in _HINTS:

@@ -39,11 +39,12 @@ class DueWork:
 
 def closed_gates(tx: Tx, now: int) -> dict[Gate, int]:
     """Map each blocked scope to the time it reopens. Concurrency limits are excluded, since slots free up any time."""
-    found = {view.gate: _until(view) for view in gates.every(tx, now)}
+    found = {view.gate: reopens_at(view) for view in gates.every(tx, now)}
     return {gate: until for gate, until in found.items() if until > now + SOON_US}
 
 
-def _until(view: GateView) -> int:
+def reopens_at(view: GateView) -> int:
+    """Return when a scope's pause, block, open circuit breaker and rate limit wait all end, or 0 if it has none."""
     paused = (view.paused_until_at or FOREVER) if view.paused else 0
     tried = (view.breaker_until_at or 0) if view.breaker != Breaker.CLOSED.label else 0
     return max(paused, tried, view.blocked_until_at or 0, view.next_token_at or 0)

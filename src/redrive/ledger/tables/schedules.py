@@ -106,14 +106,28 @@ def left_out_until(tx: Tx, standing: Standing, worker: int = 0) -> int | None:
     """
     had = {name for (routes,) in tx.rows(sql("schedule_worker"), (standing.worker,)) for name in _handlers(routes)}
     known = (had | {standing.handler}) - {WEBHOOK, SWEEP, CLEANUP}
+    params = (standing.worker, worker, LIVE_US, _declaration(standing.name))
     found = [
         (count, life, until)
-        for routes, count, life, until in tx.rows(sql("schedule_left_out"), (standing.worker, worker, LIVE_US))
+        for routes, count, life, until in tx.rows(sql("schedule_left_out"), params)
         if known & _handlers(routes)
     ]
     # One short-lived worker is no proof: it may have exited or failed before registering its schedules.
     proved = sum(count for count, _, _ in found) > 1 or any(life >= LIVE_US for _, life, _ in found)
     return max(until for _, _, until in found) if proved else None
+
+
+def declare(tx: Tx, now: int, names: Iterable[str]) -> None:
+    """Record that a new worker defines these schedules, although it may never run them.
+
+    :func:`left_out_until` then ignores the workers that have started so far.
+    """
+    for name in sorted(names):
+        tx.run(sql("maintenance_turn"), (_declaration(name), now, now))
+
+
+def _declaration(name: str) -> str:
+    return f"declaring schedule {name}"
 
 
 def _handlers(routes: str) -> set[str]:

@@ -1,0 +1,91 @@
+"""Access to a ticket queue with the same timeouts and errors on every broker."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import importlib
+from collections.abc import AsyncIterator
+from typing import Final
+
+from redrive.domain.ports import TicketQueue
+from redrive.errors import ConfigError, RedriveError
+from redrive.ledger.checks import Finding, ok, refused, warning
+from redrive.queues.url import BrokerUrl
+
+MAX_DEPTH: Final = 100
+"""The most tickets that a relay keeps in the queue."""
+TIMEOUT_S: Final = 5.0
+"""Seconds allowed for a broker's response, in addition to any time spent waiting for a ticket."""
+
+
+class Broker:
+    """A ticket queue that connects on demand and raises only :class:`RedriveError`. Implements ``TicketQueue``.
+
+    Raises:
+        ConfigError: The URL is invalid, or the broker's client library is not installed.
+    """
+
+    def __init__(self, mechanism: str, environment: str) -> None:
+        url = BrokerUrl.parse(mechanism)
+        self.where = url.where
+        try:
+            adapter = importlib.import_module(f"redrive.queues.{url.kind}")
+        except ModuleNotFoundError as exc:
+            raise ConfigError(
+                f"mechanism {url.where} needs the {exc.name} package",
+                param="mechanism",
+                hint=f"pip install 'redrive[{url.kind}]'",
+            ) from None
+        try:
+            self._queue: TicketQueue = adapter.Tickets(url.address, url.queue or f"redrive.tickets.{environment}")
+        except (ValueError, TypeError, SyntaxError, OSError):  # the message may quote a secret
+            raise ConfigError(
+                f"mechanism {url.where} has an option that the {url.kind} client rejects",
+                param="mechanism",
+                hint="check the URL's query parameters and the files that they name",
+            ) from None
+        self.depth_lags = self._queue.depth_lags
+
+    async def send(self, count: int) -> None:
+        async with self._request(TIMEOUT_S):
+            await self._queue.send(count)
+
+    async def take(self, timeout_s: int) -> bool:
+        async with self._request(timeout_s + TIMEOUT_S):
+            return await self._queue.take(timeout_s)
+
+    async def depth(self) -> int:
+        async with self._request(TIMEOUT_S):
+            return await self._queue.depth()
+
+    async def close(self) -> None:
+        with contextlib.suppress(RedriveError):
+            async with self._request(1.0):
+                await self._queue.close()
+
+    @contextlib.asynccontextmanager
+    async def _request(self, timeout_s: float) -> AsyncIterator[None]:
+        try:
+            async with asyncio.timeout(timeout_s):
+                yield
+        except Exception as exc:
+            reason = f"no response in {timeout_s:g} s" if isinstance(exc, TimeoutError) else str(exc) or repr(exc)
+            raise RedriveError(f"ticket queue {self.where} is unavailable: {reason}") from None
+
+
+async def check(mechanism: str, environment: str) -> Finding:
+    """Read the ticket queue's depth for ``redrive check``.
+
+    An outage is only a warning: workers keep running without the broker, so it must not fail their health probes.
+    """
+    try:
+        async with contextlib.AsyncExitStack() as stack:
+            broker = Broker(mechanism, environment)
+            stack.push_async_callback(broker.close)
+            return ok("mechanism", f"{broker.where}; tickets waiting: {await broker.depth()}")
+    except ConfigError as exc:
+        return refused("mechanism", exc)
+    except RedriveError as exc:
+        advice = "check the broker, the URL and the credentials; running workers poll the ledger meanwhile"
+        return warning("mechanism", exc.message, advice)

@@ -1,0 +1,36 @@
+"""Tickets in a Redis or Valkey list."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from redis.asyncio import Redis
+from redis.asyncio.retry import Retry
+from redis.backoff import NoBackoff
+
+from redrive.domain.ports import TICKET
+
+
+class Tickets:
+    """Implements ``domain.ports.TicketQueue``."""
+
+    depth_lags = False
+
+    def __init__(self, url: str, queue: str) -> None:
+        # One retry replaces a pooled connection that the server has closed. A duplicate ticket is harmless.
+        self._client: Any = Redis.from_url(url, socket_timeout=None, retry=Retry(NoBackoff(), 1))
+        self._client.connection_pool.make_connection()  # validates the URL's options without connecting
+        self._key = queue
+
+    async def send(self, count: int) -> None:
+        await self._client.rpush(self._key, *[TICKET] * count)
+
+    async def take(self, timeout_s: int) -> bool:
+        popping = self._client.blpop([self._key], timeout_s) if timeout_s else self._client.lpop(self._key)
+        return await popping is not None
+
+    async def depth(self) -> int:
+        return int(await self._client.llen(self._key))
+
+    async def close(self) -> None:
+        await self._client.aclose()

@@ -1,0 +1,151 @@
+"""The relay, which watches the ledger on behalf of idle workers and sends tickets when work is due."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import time
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from redrive.domain.ports import TicketQueue
+from redrive.ledger.base import Ledger
+from redrive.ledger.stats.startable import startable
+from redrive.queues.broker import MAX_DEPTH
+
+BACKLOG_US: Final = 500_000
+"""Work that has been due for this long is a backlog: its first ticket was lost or was not enough."""
+TOP_UP_S: Final = 1.0
+LAG_S: Final = 60.0
+"""Seconds that a sent ticket may be missing from the depth that SQS reports."""
+_COUNTING_SHARE: Final = 0.05
+_MAX_TOP_UP_S: Final = 10.0
+_STAMP_S: Final = 0.025
+
+
+class Relay:
+    """Sends tickets for the due deliveries of ``routes``. Several relays can safely share a queue.
+
+    ``slots`` is the number of deliveries that one ticket stands for. ``claim_locally`` wakes this process's worker,
+    which guarantees progress when tickets vanish or reach workers without the handler.
+    """
+
+    def __init__(
+        self,
+        ledger: Ledger,
+        queue: TicketQueue,
+        routes: Sequence[tuple[str, int]],
+        slots: int,
+        claim_locally: Callable[[], None],
+    ) -> None:
+        self._ledger = ledger
+        self._queue = queue
+        self._routes = routes
+        self._slots = slots
+        self._claim_locally = claim_locally
+        self._hint = asyncio.Event()
+        self._stamp: int | None = None
+        self._look_at: float = 0
+        """Ledger time of the next look, unless the ledger changes first."""
+        self._oldest: int | None = None
+        """Due time of the oldest due delivery at the last look."""
+        self._announced_until = -1
+        self._announced_at = self._top_up_at = -math.inf
+        self._is_blocked = False
+        """Whether limits prevented the whole backlog from starting at the last count."""
+        self._lagging = LaggingDepth()
+
+    def hint(self) -> None:
+        """Look at the ledger as soon as possible. Call this in the event loop's thread."""
+        self._hint.set()
+
+    async def step(self) -> None:
+        """Wait for a change in the ledger or for a due time, then send the tickets that are needed."""
+        await self._wait()
+        oldest = await self._ledger.next_due(self._routes)
+        now = self._ledger.estimate()
+        if oldest is None or oldest > now:
+            self._oldest, self._is_blocked, self._lagging = None, False, LaggingDepth()
+            self._look_at = math.inf if oldest is None else oldest
+            return
+        previous, self._oldest = self._oldest, oldest
+        is_backlog = now - oldest >= BACKLOG_US
+        if is_backlog and time.monotonic() >= self._top_up_at:
+            self._announced_until = now
+            await self._top_up()
+            return
+        is_new = previous is None or (oldest != previous and not is_backlog)
+        following = oldest if is_new else await self._ledger.next_due(self._routes, self._announced_until)
+        if following is not None and following <= now:
+            self._announced_until = now
+            if is_new or self._is_blocked or not self._queue.depth_lags:
+                await self._announce(is_new)
+        else:
+            self._look_at = min(following or math.inf, now + BACKLOG_US // 2)
+        if is_backlog:
+            await asyncio.sleep(_STAMP_S)  # busy workers change the ledger constantly
+
+    async def _wait(self) -> None:
+        while not self._hint.is_set() and self._stamp == self._ledger.stamp():
+            left_s = (self._look_at - self._ledger.estimate()) / 1e6
+            if left_s <= 0:
+                break
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(min(left_s, _STAMP_S)):
+                    await self._hint.wait()
+        self._hint.clear()
+        self._stamp, self._look_at = self._ledger.stamp(), 0
+
+    async def _announce(self, is_new: bool) -> None:
+        """Send one ticket, unless one is waiting."""
+        was_quiet = is_new and time.monotonic() - self._announced_at >= TOP_UP_S
+        if (self._queue.depth_lags and was_quiet) or not await self._queue.depth():
+            await self._queue.send(1)
+            self._announced_at = time.monotonic()
+
+    async def _top_up(self) -> None:
+        """Raise the queue's depth to the number of workers that the backlog could occupy."""
+        began = time.monotonic()
+        try:
+            count, oldest = await self._ledger.read(
+                lambda tx: startable(tx, self._ledger.estimate(), self._routes, MAX_DEPTH * self._slots)
+            )
+        finally:
+            self._claim_locally()
+        now = time.monotonic()
+        self._top_up_at = now + min(max(TOP_UP_S, (now - began) / _COUNTING_SHARE), _MAX_TOP_UP_S)
+        self._is_blocked = not count
+        if not count:
+            self._lagging = LaggingDepth()
+            return
+        wanted, depth = math.ceil(count / self._slots), await self._queue.depth()
+        missing = self._lagging.missing(wanted, depth, oldest, now) if self._queue.depth_lags else wanted - depth
+        if missing > 0:
+            await self._queue.send(missing)
+
+
+class LaggingDepth:
+    """Decides how many tickets one backlog needs when the reported depth may be a minute old."""
+
+    def __init__(self) -> None:
+        self._sent: list[tuple[float, int]] = []
+        self._oldest: int | None = None
+        self._backoff_s = self._retry_at = 0.0
+
+    def missing(self, wanted: int, depth: int, oldest: int | None, now: float) -> int:
+        """Return the number of tickets to send. ``oldest`` is the due time of the oldest startable delivery.
+
+        Recently sent tickets count as waiting. If nothing starts they may be gone, so single tickets follow with
+        exponential backoff.
+        """
+        self._sent = [(at, count) for at, count in self._sent if at > now - LAG_S]
+        missing = max(0, wanted - max(depth, sum(count for _, count in self._sent)))
+        if oldest != self._oldest:
+            self._oldest, self._backoff_s, self._retry_at = oldest, 2 * TOP_UP_S, now + 2 * TOP_UP_S
+        elif now >= self._retry_at and depth < MAX_DEPTH:
+            self._backoff_s = min(4 * self._backoff_s, LAG_S)
+            self._retry_at = now + self._backoff_s
+            missing = max(missing, 1)
+        self._sent.append((now, missing))
+        return missing

@@ -1,0 +1,125 @@
+"""``redrive relay``: the relay role in a process that runs no deliveries, so that workers can scale to zero."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import secrets
+from functools import partial
+from typing import TYPE_CHECKING
+
+from redrive.domain.ports import Grant
+from redrive.errors import ConfigError, LedgerVersion, RedriveError
+from redrive.ledger.migrate import check_running
+from redrive.process.threads import to_daemon_thread
+from redrive.queues.broker import Broker
+from redrive.queues.url import DATABASE
+from redrive.runtime.periodic import check_schedules, schedules_retention, shared_jobs
+from redrive.runtime.relay_role import RelayRole
+from redrive.runtime.runner import SCHEDULE_S, enable_logs, prepare_ledger, run_loop, scheduler_of
+from redrive.webhooks.disabling import Disabling
+from redrive.worker.children import STOP_SIGNALS
+from redrive.worker.closer import Closer
+from redrive.worker.heartbeat import Heartbeat
+from redrive.worker.maintenance import Job, in_thread
+from redrive.worker.reaper import reap
+from redrive.worker.registration import registered
+from redrive.worker.tally import Tally
+
+if TYPE_CHECKING:
+    from redrive.runtime.application import Application
+
+
+def run(app: Application) -> None:
+    """Run a relay until SIGTERM or SIGINT."""
+
+    async def main() -> None:
+        stop = asyncio.Event()
+        for number in STOP_SIGNALS:
+            asyncio.get_running_loop().add_signal_handler(number, stop.set)
+        await relay(app, stop)
+
+    run_loop(main())
+
+
+async def relay(app: Application, stop: asyncio.Event) -> None:
+    """Send tickets, run schedules and maintain the ledger until ``stop`` is set.
+
+    Raises:
+        ConfigError: The application's mechanism is not a broker.
+        LedgerVersion: A newer release applied a breaking migration.
+    """
+    if app.mechanism == DATABASE:
+        raise ConfigError(
+            "a relay needs a broker, but mechanism is database",
+            param="mechanism",
+            hint="set mechanism to a Redis, RabbitMQ or SQS URL, or run redrive worker, which needs no relay",
+        )
+    enable_logs()
+    if schedules_retention(app):
+        app.cleaning.serve_schedules()
+    check_schedules(app)
+    broker = Broker(app.mechanism, app.environment)
+    try:
+        await prepare_ledger(app, stop)
+        # Schedules belong to a worker row. This one has no routes or slots, so it never counts as capacity.
+        grants = [Grant(job.name, job.write_version, job.policy) for job in app.job_handlers.values()]
+        name, version = f"wrk_{secrets.token_hex(8)}_relay", app.worker_settings.app_version
+        number = await registered(partial(app.ledger.register_worker, name, (), grants, 0, version), stop, app.random)
+        if number is not None:
+            await _serve(app, RelayRole(app, broker), number, stop)
+    finally:
+        await broker.close()
+
+
+async def _serve(app: Application, role: RelayRole, number: int, stop: asyncio.Event) -> None:
+    ledger, lease_s, loop = app.ledger, app.worker_settings.lease_s, asyncio.get_running_loop()
+    refusals: list[LedgerVersion] = []
+
+    def refused(error: LedgerVersion) -> None:
+        refusals.append(error)
+        loop.call_soon_threadsafe(stop.set)
+
+    heartbeat = Heartbeat(
+        lambda leases: ledger.extend_sync(number, leases, int(lease_s * 1e6)),
+        list,
+        lease_s,
+        lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),
+        refused,
+        app.random,
+        ledger_time=ledger.estimate,
+    )
+    heartbeat.start()
+    serving = asyncio.create_task(role.serve(_jobs(app, role, number, heartbeat), dedicated=True))
+    serving.add_done_callback(lambda _: stop.set())
+    try:
+        await stop.wait()
+        if serving.done():
+            serving.result()
+    finally:
+        serving.cancel()
+        await asyncio.wait({serving}, timeout=5.0)
+        await to_daemon_thread(heartbeat.stop, 1.0)
+        await role.hand_over()
+        with contextlib.suppress(RedriveError, TimeoutError):
+            await asyncio.wait_for(ledger.retire_worker(number), 1.0)
+    if refusals:
+        raise refusals[0]
+
+
+def _jobs(app: Application, role: RelayRole, number: int, heartbeat: Heartbeat) -> list[Job]:
+    ledger, rules = app.ledger, app.worker_settings.breaker
+    closer, tally = Closer(ledger, number, lambda: None, app.random), Tally()
+
+    async def reap_and_report() -> None:
+        await reap(
+            ledger, role.routes, closer, heartbeat.lost_by, app.random, reaped=lambda done: tally.counts.lost(done.lost)
+        )
+        if (report := tally.take()) is not None:
+            await ledger.report(number, report, rules)
+
+    disabling = Disabling(ledger, app.destinations, app.tell, after_us=rules.disable_us, probe_us=rules.probe_us)
+    jobs = [Job("reaping", app.worker_settings.reap_s, reap_and_report), *shared_jobs(app, disabling)]
+    if app.known_schedules:
+        jobs.append(Job("scheduling", SCHEDULE_S, in_thread(scheduler_of(app, lambda: number).tick)))
+    return jobs

@@ -1,0 +1,77 @@
+"""The relay role: one process watches the ledger and runs maintenance for all workers with the same configuration."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import logging
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from redrive.errors import RedriveError
+from redrive.ledger.maintenance.election import give_up_turn, take_turn
+from redrive.process.threads import to_daemon_thread
+from redrive.queues.broker import Broker
+from redrive.queues.relay import Relay
+from redrive.queues.tickets import subscribe
+from redrive.runtime.backlog import routes_of
+from redrive.worker.maintenance import Job, Maintenance
+
+if TYPE_CHECKING:
+    from redrive.runtime.application import Application
+
+RENEW_S: Final = 3.0
+EXPIRY_S: Final = 10.0
+"""Seconds without a renewal after which another worker may take the role."""
+_STEP_S: Final = 0.005
+_log = logging.getLogger("redrive.worker")
+
+
+class RelayRole:
+    """One process's part in the election of a relay. Two holders at once are harmless, and one soon steps down."""
+
+    def __init__(self, app: Application, broker: Broker, claim_locally: Callable[[], None] = lambda: None) -> None:
+        self._ledger = app.ledger
+        self._random = app.random
+        self._broker = broker
+        self.routes = sorted(routes_of(app))
+        schedules = sorted((one.name, str(one.timing)) for one in app.known_schedules.values())
+        duties = (broker.where, self.routes, schedules, str(app.retention))
+        self._name = f"relay {hashlib.sha256(repr(duties).encode()).hexdigest()[:16]}"
+        self._relay = Relay(app.ledger, broker, self.routes, app.worker_settings.slots, claim_locally)
+        self.is_held = False
+
+    async def acquire(self, unless_renewed_s: float) -> bool:
+        """Take or renew the role, unless it was renewed in the last ``unless_renewed_s`` seconds."""
+        self.is_held = await to_daemon_thread(take_turn, self._ledger, self._name, unless_renewed_s)
+        return self.is_held
+
+    async def serve(self, jobs: Sequence[Job], *, dedicated: bool = False) -> None:
+        """Send tickets and run ``jobs`` until another process renews the role. A ``dedicated`` relay never yields."""
+        _log.debug("this process is now the relay for %s", self._broker.where)
+        jobs = [*jobs, Job("sending tickets", _STEP_S, self._relay.step)]
+        unsubscribe = subscribe(self._ledger, self._relay.hint)
+        serving = asyncio.create_task(Maintenance(jobs, self._random, partial(take_turn, self._ledger)).run())
+        try:
+            while self.is_held or dedicated:
+                await asyncio.sleep(RENEW_S / 2 if dedicated else RENEW_S)
+                with contextlib.suppress(RedriveError):  # keep the role during a ledger outage, which the jobs report
+                    await self.acquire(0 if dedicated else 0.8 * RENEW_S)
+        finally:
+            unsubscribe()
+            serving.cancel()
+            await asyncio.wait({serving})
+
+    async def hand_over(self) -> None:
+        """Free the role and send a ticket, whose receiver applies for it. If either fails, the role expires.
+
+        Workers without the role also send a ticket, because they may just have taken the previous relay's.
+        """
+        with contextlib.suppress(RedriveError, TimeoutError):
+            async with asyncio.timeout(1.0):
+                if self.is_held:
+                    await to_daemon_thread(give_up_turn, self._ledger, self._name)
+                if self.is_held or not await self._broker.depth():
+                    await self._broker.send(1)

@@ -1,0 +1,96 @@
+"""The additional tasks of a worker whose mechanism is a broker."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from redrive.errors import RedriveError
+from redrive.queues.broker import MAX_DEPTH, Broker
+from redrive.queues.tickets import TicketMechanism
+from redrive.runtime.relay_role import EXPIRY_S, RelayRole
+from redrive.worker.maintenance import Job, in_thread
+
+if TYPE_CHECKING:
+    from redrive.runtime.application import Application
+    from redrive.scheduling.scheduler import Scheduler
+
+IDLE_S: Final = 5.0
+"""Seconds after which an unused ledger connection is closed."""
+STANDBY_S: Final = 30.0
+"""Maximum seconds between a worker's applications for the relay role."""
+_EXPIRE_S: Final = 0.4
+_AT_ONCE_S: Final = 0.001
+
+
+class TicketWorker:
+    """Connects a worker to the ticket queue. A ``temporary`` worker exits when idle, and never becomes the relay."""
+
+    def __init__(self, app: Application, *, temporary: bool) -> None:
+        self._ledger = app.ledger
+        self._random = app.random
+        self._broker = Broker(app.mechanism, app.environment)
+        self.temporary = temporary
+        self.mechanism = TicketMechanism(app.ledger, self._broker, app.random, temporary=temporary)
+        self._role = RelayRole(app, self._broker, self.mechanism.hint)
+        self._undeclared: Scheduler | None = None
+        self._standby_s = 1.1 * EXPIRY_S
+        """Short at first, because this worker may replace a killed relay whose role is about to expire."""
+
+    def is_dormant(self) -> bool:
+        """Return whether the worker is only waiting for a ticket. Thread-safe."""
+        return not self._role.is_held and self.mechanism.idle_s >= IDLE_S
+
+    def jobs(self, jobs: Sequence[Job], scheduler: Scheduler | None) -> list[Job]:
+        """Return the tasks to run in place of a database worker's ``jobs``."""
+        consuming = Job("taking tickets", _AT_ONCE_S, self.mechanism.consume)
+        if self.temporary:
+            return [*jobs, consuming]
+        self._undeclared = scheduler
+        shared = [job for job in jobs if not job.per_worker]
+        return [
+            *(job for job in jobs if job.per_worker),
+            consuming,
+            Job("electing a relay", _AT_ONCE_S, partial(self._stand_by, shared)),
+            Job("closing idle connections", _EXPIRE_S, in_thread(self._expire_connections)),
+        ]
+
+    async def close(self, *, ran_out: bool) -> None:
+        """Disconnect. If the worker ``ran_out`` of work, discard leftover tickets, which would start more workers."""
+        try:
+            if not self.temporary:
+                await self._role.hand_over()
+            elif ran_out:
+                with contextlib.suppress(RedriveError, TimeoutError):
+                    async with asyncio.timeout(5.0):
+                        for _ in range(MAX_DEPTH):
+                            if not await self._broker.take(0):
+                                break
+        finally:
+            await self._broker.close()
+
+    async def _stand_by(self, shared: Sequence[Job]) -> None:
+        """Serve as the relay if the role is free, then wait until it is time to apply again."""
+        if self._undeclared is not None:
+            await in_thread(self._undeclared.declare)()
+            self._undeclared = None
+        self.mechanism.ticket_taken.clear()
+        if await self._role.acquire(EXPIRY_S):
+            await self._role.serve(shared)
+        try:
+            async with asyncio.timeout(self._standby_s):
+                await asyncio.sleep(1.0)
+                await self.mechanism.ticket_taken.wait()
+        except TimeoutError:
+            self._standby_s = STANDBY_S * (1 - self._random() / 4)
+            # The relay may be alive but cut off from the broker.
+            due_at = await self._ledger.next_due(self._role.routes)
+            if due_at is not None and due_at <= self._ledger.estimate():
+                self.mechanism.hint()
+
+    def _expire_connections(self, stop: threading.Event) -> None:
+        self._ledger.expire_connections(_EXPIRE_S / 2 if self.is_dormant() else IDLE_S)

@@ -1,0 +1,78 @@
+"""Validation, display and checking of the ``mechanism`` setting."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import pytest
+from tests.acceptance.cli_rig import ok, run
+from tests.mechanisms.rig import BROKERS
+from tests.services.process import free_port
+
+from redrive import Redrive
+from redrive.errors import ConfigError
+
+
+@pytest.fixture
+def ledger(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    ok("init")
+
+
+def finding(mechanism: str) -> dict[str, str]:
+    checks = run("check", "--mechanism", mechanism, "-o", "json").json["checks"]
+    return next(check for check in checks if check["check"] == "mechanism")
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        None,
+        "redis",
+        "kafka://u:hunter2@127.0.0.1",
+        "redis://u:hunter2@127.0.0.1:port",
+        "redis://u:hunter2@127.0.0.1/jobs",
+        "amqp://u:12/hunter2@127.0.0.1",
+        "amqp://u:hunter2@127.0.0.1?queue=",
+        "http://127.0.0.1/123/tickets.fifo",
+        "http://u:hunter2@127.0.0.1/123/tickets",
+        "http://127.0.0.1",
+    ],
+)
+def test_an_invalid_url_is_refused_without_being_quoted(value: str) -> None:
+    with pytest.raises(ConfigError) as raised:
+        Redrive(mechanism=value)
+    assert raised.value.param == "mechanism"
+    assert "hunter2" not in str(raised.value.as_dict())
+
+
+@pytest.mark.usefixtures("ledger")
+@pytest.mark.parametrize("mechanism", BROKERS, indirect=True)
+def test_check_reaches_the_queue(mechanism: str) -> None:
+    assert finding(mechanism.replace("redis:", "valkey:"))["state"] == "ok"
+
+
+@pytest.mark.usefixtures("ledger")
+@pytest.mark.parametrize("kind", ["redis", "rabbitmq"])
+def test_check_reports_problems_without_the_password(kind: str, request: pytest.FixtureRequest) -> None:
+    scheme, _, rest = request.getfixturevalue(f"{kind}_url").partition("://")
+    refused = f"{scheme}://nobody:hunter2@{rest.rpartition('@')[2]}"
+    unreachable = f"{scheme}://nobody:hunter2@127.0.0.1:{free_port()}"
+    found = [finding(url) for url in (refused, unreachable, f"{refused}?pasword=hunter2")]
+    assert [one["state"] for one in found] == ["warning", "warning", "failed"]
+    assert "hunter2" not in str(found) + ok("config", "--mechanism", refused).out
+
+
+@pytest.mark.usefixtures("ledger")
+def test_a_missing_client_names_its_extra(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "pika", None)
+    monkeypatch.delitem(sys.modules, "redrive.queues.rabbitmq", raising=False)
+    found = finding(f"amqp://127.0.0.1:{free_port()}")
+    assert found["state"] == "failed"
+    assert "redrive[rabbitmq]" in found["advice"]
+
+
+@pytest.mark.usefixtures("ledger")
+def test_a_relay_needs_a_broker() -> None:
+    assert run("relay").code == 2
