@@ -51,7 +51,7 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "actor": [(f"{c}@host", f"{c}@host") for c in "abcde"],
 }
 
-TABLES = {"limits", "breaker", "schedules", "recovery", "cleanup"}
+TABLES = {"limits", "breaker", "schedules", "recovery", "cleanup", "queues"}
 """Settings that only a file can say."""
 
 
