@@ -15,7 +15,7 @@ from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
 from redrive.queues.url import DATABASE, check_mechanism
-from redrive.runtime.registry import HandlerRegistry
+from redrive.runtime.queue_registry import QueueRegistry
 from redrive.worker.context import Context
 from redrive.worker.settings import WorkerSettings
 
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
 
 
-class Redrive(HandlerRegistry):
+class Redrive(QueueRegistry):
     """An application that registers handlers, enqueues jobs, publishes webhooks and runs workers.
 
     The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery``, ``cleanup`` and
@@ -118,15 +118,8 @@ class Redrive(HandlerRegistry):
         self._cleaning: Cleaning | None = None
         if cleanup:
             self.cleaning.add(cleanup)
-        self.queues: dict[str, QueueSettings] = {}
         if queues:
             self.add_queues(queues)
-
-    def add_queues(self, queues: Mapping[str, Any]) -> None:
-        """Configure queues, replacing any with the same name. Running workers are not affected."""
-        from redrive.bridge.settings import parse_queues
-
-        self.queues.update(parse_queues(queues))
 
     def _begin_anew(self) -> None:
         super()._begin_anew()

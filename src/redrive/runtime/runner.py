@@ -18,6 +18,7 @@ from functools import partial
 from multiprocessing import parent_process
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from redrive.bridge.outbox import open_outboxes
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.ports import Claimed, Grant, Mechanism
 from redrive.domain.values import duration_us
@@ -218,8 +219,8 @@ async def work(
     on_solo = alone.no_children(app) if children is None and settings.children and solo is None else None
     rules = app.worker_settings.breaker
     disabling = Disabling(ledger, app.destinations, app.tell, after_us=rules.disable_us, probe_us=rules.probe_us)
-    async with _sender() as sender:
-        handlers: dict[str, Handler] = dict(app.job_handlers)
+    async with _sender() as sender, open_outboxes(app.queues.values()) as outboxes:
+        handlers: dict[str, Handler] = {**app.job_handlers, **outboxes}
         handlers[WebhookHandler.name] = _webhook_handler(app, catalog, sender, disabling)
         scheduler = scheduler_of(app, lambda: worker.number) if solo is None and app.known_schedules else None
         worker = Worker(
