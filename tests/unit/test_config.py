@@ -342,9 +342,10 @@ TABLES_WITH = {
     "recovery": [each.name for each in fields(RecoveryRules)],
     "schedules.nightly": ["cron", "timezone", "handler", "payload", "tenant", "catch_up", "overlap", "jitter"],
     "cleanup.notes": list(READERS),
+    "queues.orders": ["kind", "url", "queue", "policy", "timeout", "import", "max_message"],
 }
 POLICY = {"table": '"note"', "tenant": '"owner"', "age": '"made"', "keep": '"1y"', "holds": "false"}
-REQUIRED = {"schedules.nightly": {"cron": '"0 2 * * *"'}, "cleanup.notes": POLICY}
+REQUIRED = {"schedules.nightly": {"cron": '"0 2 * * *"'}, "cleanup.notes": POLICY, "queues.orders": {"kind": '"sqs"'}}
 
 
 @pytest.mark.parametrize("table", TABLES_WITH)
