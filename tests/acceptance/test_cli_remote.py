@@ -33,6 +33,7 @@ AT_THE_LEDGER: Final = {
     "metrics": (),
     "verify": (),
     "purge": (),
+    "dead import": ("orders",),
     "backup": ("copy.db",),
     "audit export": (),
     "audit verify": (),

@@ -114,7 +114,9 @@ def _dead(known: Known) -> tuple[str, str]:
     facts = letters[-1].facts if letters else {}
     cause = facts.get("cause", "dead")
     why = f"dead: {cause} after {_attempts_used(view)}{_last(known)}"
-    if cause == "age_exhausted":
+    if cause == "imported":
+        why = "dead: " + next(entry.text for entry in known.entries if entry.kind == "imported")
+    elif cause == "age_exhausted":
         why += f"; it reached max_age {_at(view.deadline_at, known.now)}"
     elif not _last(known) and facts.get("category"):
         why += f", {facts['category']}"
@@ -141,6 +143,8 @@ def _effect(known: Known) -> str:
         if webhook:
             return f"the receiver confirmed it late, {late}: do not send it again"
         return f"handler {known.view.handler} reported success late, {late}: do not run it again"
+    if any(entry.kind == "imported" for entry in known.entries):
+        return "the queue's consumer may have processed it: check that first, then pass --doubts-settled"
     unsure = effect_of(known.attempts, known.entries).open
     if unsure:
         numbers = ", ".join(f"{generation}.{number}" if generation else str(number) for generation, number in unsure)

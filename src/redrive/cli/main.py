@@ -128,7 +128,7 @@ _SECTIONS: Final = {
         "envelope": "envelope",
     },
     "Control traffic": {"pause": "pause", "resume": "pause", "limit": "limit"},
-    "Recover dead letters": {"dead": "dead_resolve", "replay": "replay", "plan": "plan", "release": "release"},
+    "Recover dead letters": {"dead": "dead_import", "replay": "replay", "plan": "plan", "release": "release"},
     "Clean up your tables": {"sweep": "sweep", "retention": "retention"},
     "Administer the ledger": {
         "token": "token",

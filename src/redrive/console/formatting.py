@@ -84,6 +84,9 @@ LEFT_OUT: Final[Mapping[str, tuple[str, str]]] = {
     LeftOut.UNDER_WAY: ("Still waiting or running", "No action needed"),
     LeftOut.DELIVERED: ("Already delivered", "No action needed"),
     LeftOut.CLOSED: ("Cancelled or discarded", "Publish or enqueue them again if still needed"),
+    LeftOut.POSSIBLE_COPY: ("May have been imported twice", "To replay them, filter by the error possible_copy"),
+    LeftOut.TASK_EXPIRED: ("Expired task, which Celery would discard", "Send the task again if still needed"),
+    LeftOut.UNKNOWN_ORIGIN: ("Failed in a queue that is not configured", "Add it to [queues], then import again"),
 }
 SKIPPED: Final[Mapping[str, str]] = {
     "took_effect": "already took effect",

@@ -76,6 +76,8 @@ class Cause(enum.StrEnum):
     """The worker was lost during the last allowed attempt."""
     AMBIGUOUS = "ambiguous"
     """The delivery may have taken effect, and the policy requires a person or confirm function to check."""
+    IMPORTED = "imported"
+    """The message failed in another system and was imported from a broker's dead-letter queue."""
 
 
 class Lease(NamedTuple):

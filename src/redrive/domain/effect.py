@@ -76,11 +76,12 @@ def leaves_open(attempt: Tried) -> bool:
     )
 
 
-def judge(attempts: Iterable[Tried], *, reported: bool = False) -> Effect:
+def judge(attempts: Iterable[Tried], *, reported: bool = False, imported: bool = False) -> Effect:
     """Determine whether a delivery took effect, given its attempts in chronological order.
 
     ``reported`` means that a success arrived too late to change the state. A confirm function that finds no effect
-    rules out all earlier attempts, but not the one that follows it.
+    rules out all earlier attempts, but not the one that follows it. ``imported`` means that the delivery failed in
+    another system, whose attempts are unknown.
     """
     doubtful: list[tuple[int, int]] = []
     for attempt in attempts:
@@ -92,4 +93,4 @@ def judge(attempts: Iterable[Tried], *, reported: bool = False) -> Effect:
             doubtful.append((attempt.generation, attempt.number))
     if reported:
         return Effect(Verdict.APPLIED)
-    return Effect(Verdict.IN_DOUBT, tuple(doubtful)) if doubtful else Effect(Verdict.NONE)
+    return Effect(Verdict.IN_DOUBT, tuple(doubtful)) if doubtful or imported else Effect(Verdict.NONE)

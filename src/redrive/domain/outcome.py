@@ -112,6 +112,15 @@ class Category(enum.StrEnum):
     """A local fault, such as exhausted file descriptors, an unreadable secret or an unreachable proxy."""
     AGE = "age"
     """The delivery reached its maximum age while waiting for an attempt."""
+    # Why an imported message was in a broker's dead-letter queue. Its consumer may have processed it.
+    CONSUMER_REJECTED = "consumer_rejected"
+    DELIVERY_LIMIT = "delivery_limit"
+    MESSAGE_EXPIRED = "message_expired"
+    QUEUE_OVERFLOW = "queue_overflow"
+    JOB_FAILED = "job_failed"
+    UNSPECIFIED = "unspecified"
+    POSSIBLE_COPY = "possible_copy"
+    """After an interrupted import, the broker redelivered a message that is identical to one already stored."""
 
 
 class Flag(enum.IntFlag):

@@ -35,6 +35,12 @@ class LeftOut(enum.StrEnum):
     """The requested delivery has already been delivered."""
     CLOSED = "closed"
     """The requested delivery was cancelled, resolved, or deleted by ledger retention."""
+    POSSIBLE_COPY = "possible_copy"
+    """The message may have been imported twice. To replay it, select it by ID or by its category."""
+    TASK_EXPIRED = "task_expired"
+    """The imported Celery task has expired, so Celery would discard it."""
+    UNKNOWN_ORIGIN = "unknown_origin"
+    """The imported message failed in a queue that is not configured."""
 
 
 class Facts(NamedTuple):
@@ -50,6 +56,8 @@ class Facts(NamedTuple):
     """Whether a live worker supports the handler and payload version. Also True if no worker is running."""
     recognised: bool = True
     """Whether the receiver gets the delivery ID and can deduplicate by it. True for all webhooks."""
+    obstacle: LeftOut | None = None
+    """The reason that an imported message cannot return to its queue, if any."""
 
 
 def left_out(
@@ -66,6 +74,8 @@ def left_out(
         return LeftOut.APPLIED
     if facts.elsewhere:
         return LeftOut.ELSEWHERE
+    if facts.obstacle is not None:
+        return facts.obstacle
     is_safe = policy.on_unknown is OnUnknown.CONFIRM or (policy.on_unknown is OnUnknown.RETRY and facts.recognised)
     if facts.effect == Verdict.IN_DOUBT and not is_safe and not doubts_settled:
         return LeftOut.IN_DOUBT

@@ -70,24 +70,28 @@ class Progress(NamedTuple):
         )
 
 
-def may_go(progress: Progress, lately: Progress, canary: int, rate: Rate, unstarted: int) -> int:
+def may_go(progress: Progress, lately: Progress, canary: int, rate: Rate, unstarted: int, watched: int = 0) -> int:
     """Return how many more deliveries may be released now, before applying the rate limit.
 
     ``lately`` is the progress since the replay last started or resumed. Its first ``canary`` deliveries must finish
     before any others are released. ``unstarted`` counts released deliveries not yet attempted, for example during a
-    pause or with no worker running. They hold back the rest, so that a halt can still stop those.
+    pause or with no worker running. They hold back the rest, so that a halt can still stop those. ``watched`` counts
+    imported messages that are published but may still fail again. They delay only the end of the canary batch.
     """
     if lately.released < canary:
         most = canary - lately.released
     elif lately.ended < min(canary, lately.released):
         most = 0
     else:
-        most = max(_LEAST_UNDER_WAY, int(rate.per_second * UNDER_WAY_S)) - progress.under_way
+        most = max(_LEAST_UNDER_WAY, int(rate.per_second * UNDER_WAY_S)) - progress.under_way + watched
     ahead = max(1, int(rate.per_second * AHEAD_S)) - unstarted
     return max(0, min(most, ahead, progress.to_go))
 
 
-def fails_too_often(lately: Progress, canary: int, halt_percent: int) -> bool:
-    """Return whether more than ``halt_percent`` of the finished deliveries failed since the last start or resume."""
+def fails_too_often(lately: Progress, canary: int, halt_percent: int, watched: int = 0) -> bool:
+    """Return whether more than ``halt_percent`` of the finished deliveries failed since the last start or resume.
+
+    A watched message fails at once but succeeds only when its watch ends, so ``watched`` is added to the total.
+    """
     sample = min(canary or HALT_SAMPLE, HALT_SAMPLE)
-    return lately.ended >= sample and lately.failed * 100 > halt_percent * lately.ended
+    return lately.ended >= sample and lately.failed * 100 > halt_percent * (lately.ended + watched)

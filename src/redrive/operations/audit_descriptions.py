@@ -28,6 +28,8 @@ _TEMPLATES: Final = {
     "event_type.schema": "changed the schema of {}",
     "retention.purged": "deleted records past their retention period",
     "recovery.rules": "changed the replay approval threshold",
+    "queue.imported": "imported dead letters of {}",
+    "queue.import_stopped": "stopped importing dead letters of {}",
     "clock.repaired": "set the ledger's clock back",
 }
 """Description templates by action. Other actions use their last segment as the verb, as in ``delivery.held``."""

@@ -21,6 +21,7 @@ from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED
 from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import policy_of
 from redrive.ledger.tables.redrives import lock_letters
@@ -138,7 +139,14 @@ class Letters:
 
         def operation(tx: Tx, now: int) -> str:
             (number,) = _preview(tx, selection, actor).numbers
-            view = timeline.show(tx, timeline.find(tx, delivery_id))
+            seq = timeline.find(tx, delivery_id)
+            if foreign_letters.find(tx, [seq]):
+                raise Conflict(
+                    "an imported message cannot be corrected",
+                    param="id",
+                    hint="replay it unchanged, or discard it and send a new message",
+                )
+            view = timeline.show(tx, seq)
             permit_work(actor, view.handler)  # a new payload needs the same permission as a new job
             applied = view.effect == Verdict.APPLIED
             if applied or (view.effect == Verdict.IN_DOUBT and not doubts_settled):

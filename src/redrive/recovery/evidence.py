@@ -6,17 +6,21 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
+from redrive.domain.handlers import QUEUE_PREFIX
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.stats.fleet import ListedWorker
 from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.ledger.times import utc
+from redrive.ledger.times import span, utc
 from redrive.ledger.tx import Tx
 
 RESTARTED: Final = "restarted"
 """Name of the weakest check: a worker restarted, possibly with newer code."""
+ORIGIN_DEPTH: Final = "origin_depth"
+"""Name of the check for a backlog in the origin queue of imported messages. It is never evidence of a fix."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +49,11 @@ class Died(NamedTuple):
 def evidence(tx: Tx, now: int, died: Iterable[Died]) -> Iterator[Evidence]:
     """Yield each destination's changes, tests and deployments since its newest dead letter."""
     workers = [worker for worker in fleet.workers(tx, now) if not worker.silent]
+    queues = foreign_letters.queues(tx)
     for destination, name, since, failed_in in died:
+        if destination in queues and set(failed_in) == {QUEUE_PREFIX + destination}:
+            yield _origin_depth(queues[destination], name)  # our own deployments do not change the queue's consumer
+            continue
         registered = registry.find(tx, destination) is not None
         # Use the audit log, not the update time, because disabling and re-enabling a destination fixes nothing.
         changes = tx.rows(sql("audit_newest"), (destination, "destination.change", since))
@@ -68,6 +76,7 @@ def without_change(destinations: Iterable[str], found: Iterable[Evidence], *, re
 
     A worker restart counts only if ``restart_counts`` is true, because routine restarts fix nothing.
     """
+    found = [one for one in found if one.name != ORIGIN_DEPTH]
     shown = {one.destination for one in found if one.ok and (restart_counts or one.name != RESTARTED)}
     return sorted(set(destinations) - shown)
 
@@ -81,6 +90,16 @@ def unmended(tx: Tx, now: int, view: RedriveView) -> list[str]:
     died = [Died(*one) for one in view.shown.get("died", ())]
     since = [one._replace(newest_at=max(one.newest_at, halted_at)) for one in died]
     return without_change(view.shown.get("destinations", ()), evidence(tx, now, since), restart_counts=False)
+
+
+def _origin_depth(queue: foreign_letters.ForeignQueue, name: str) -> Evidence:
+    """Report an origin queue's backlog, behind which a replayed message could outwait its watch."""
+    waiting = "an unknown number of" if queue.depth is None else f"{queue.depth:,}"
+    text = (
+        f"queue {name} had {waiting} waiting messages at {utc(queue.checked_at)}; "
+        f"a failure is detected only within {span(queue.watch_us)} of publishing"
+    )
+    return Evidence(ORIGIN_DEPTH, queue.depth == 0, text, name)
 
 
 def _newer_code(

@@ -12,6 +12,7 @@ from redrive.domain.actor import Actor, sees, sees_all, tenants_of
 from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.effect import Verdict
 from redrive.domain.handlers import runs_user_code
+from redrive.domain.outcome import Category
 from redrive.domain.recovery import MAX_GENERATIONS, Facts, LeftOut, left_out
 from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
@@ -23,7 +24,8 @@ from redrive.ledger.records import DeadLetterView, DeliveryView, Record
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
 from redrive.ledger.tables import destinations as registry
-from redrive.ledger.tables import redrives
+from redrive.ledger.tables import foreign_letters, redrives
+from redrive.ledger.tables.foreign_letters import ForeignLetter
 from redrive.ledger.tables.policies import policy_of
 from redrive.ledger.tx import Tx, int_array
 from redrive.recovery.evidence import Died, Evidence, evidence, without_change
@@ -251,6 +253,9 @@ class _PreviewBuilder:
         self.board = pauses.Board() if unpaused else pauses.board(tx, self.now)
         self.workers = [worker for worker in fleet.workers(tx, self.now) if not worker.silent]
         self.served = {route for worker in self.workers for route in worker.routes}
+        self.queues = foreign_letters.queues(tx)
+        self.imported: dict[int, ForeignLetter] = {}
+        """The imported dead letters of the current page, by seq."""
         self.counts: dict[tuple[str, str], Counter[str]] = {}
         self.why: Counter[LeftOut] = Counter()
         self.tenants: dict[str, None] = {}
@@ -298,6 +303,7 @@ class _PreviewBuilder:
         if self.versioned:
             for handler, version in self.tx.rows(sql("redrive_versions"), (int_array(self.tx, seqs),)):
                 self.failed_in.setdefault(handler, set()).add(version)
+        self.imported = foreign_letters.find(self.tx, [seq for seq, one in page if one.destination in self.queues])
         returns = self._replay_counts(page)
         for seq, letter in page:
             self._add(seq, letter, returns.get(seq, letter.generation), elsewhere=seq in elsewhere)
@@ -307,7 +313,7 @@ class _PreviewBuilder:
 
         A replay does not count if it was halted or ended before the delivery was attempted.
         """
-        often = [seq for seq, letter in page if letter.generation >= self.selection.generations]
+        often = [seq for seq, letter in page if letter.generation >= self.selection.generations or seq in self.imported]
         if not often:
             return {}
         return dict.fromkeys(often, 0) | dict(self.tx.rows(sql("redrive_returns"), (int_array(self.tx, often),)))
@@ -366,6 +372,9 @@ class _PreviewBuilder:
             served=not self.served or (letter.handler, letter.envelope_version) in self.served,
             recognised=not runs_user_code(letter.handler),
         )
+        imported = self.imported.get(seq)
+        if imported is not None:
+            facts = self._with_import(facts, letter, imported)
         why = left_out(facts, policy, doubts_settled=self.selection.doubts_settled, most=self.selection.generations)
         count = self.counts.setdefault((letter.destination, letter.category), Counter())
         count["matches"] += 1
@@ -379,7 +388,7 @@ class _PreviewBuilder:
         count["in_doubt"] += doubt
         self.letters.append((letter.number, seq, doubt))
         self.named.append((letter.delivery, letter.generation, doubt))
-        self.returning += letter.generation > 0
+        self.returning += letter.generation > 0 or facts.generation > 0
         self.causes.setdefault(letter.cause)
         self.handlers.setdefault(letter.destination, set()).add(letter.handler)
         self.died[letter.destination] = max(letter.died_at, self.died.get(letter.destination, 0))
@@ -391,6 +400,20 @@ class _PreviewBuilder:
             self.sample.setdefault("in doubt", letter.delivery)
             since = self.doubted.get(letter.destination, letter.first_queued_at)
             self.doubted[letter.destination] = min(since, letter.first_queued_at)
+
+    def _with_import(self, facts: Facts, letter: DeadLetterView, imported: ForeignLetter) -> Facts:
+        """Add the facts about an imported message: its earlier replays, its expiry and its origin's settings."""
+        origin = foreign_letters.origin_of(self.queues, letter.destination, imported.origin)
+        wants_copies = self.selection.deliveries or self.selection.filter.category == Category.POSSIBLE_COPY
+        obstacle = None
+        if origin is None:
+            obstacle = LeftOut.UNKNOWN_ORIGIN
+        elif imported.expires_at is not None and imported.expires_at <= self.now:
+            obstacle = LeftOut.TASK_EXPIRED
+        elif letter.category == Category.POSSIBLE_COPY and not wants_copies:
+            obstacle = LeftOut.POSSIBLE_COPY
+        idempotent = origin is not None and bool(origin.idempotent)
+        return facts._replace(generation=facts.generation + imported.replays, recognised=idempotent, obstacle=obstacle)
 
     def _died(self) -> Iterator[Died]:
         for destination, newest_at in sorted(self.died.items()):

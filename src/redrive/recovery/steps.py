@@ -42,13 +42,14 @@ def step(tx: Tx, now: int, redrive_id: str) -> float:
     view = redrives.locked(tx, redrive_id)
     progress, resumed_from, reached, looked = redrives.settle(tx, now, view, _AT_ONCE)
     lately = progress.since(*resumed_from)
+    watched = tx.rows(sql("foreign_watched"), (view.number, view.decided_at or 0))[0][0] if progress.under_way else 0
     full_ns, pause = view.full_ns, LOOK_S if progress.to_go else _REST_S
     if view.state is State.RELEASING and progress.to_go:
-        progress, reached, full_ns, pause = _release_more(tx, now, view, progress, lately, reached)
+        progress, reached, full_ns, pause = _release_more(tx, now, view, progress, lately, reached, watched)
     if (progress, reached) != (view.progress, view.reached):
         counts = (progress.released, progress.skipped, progress.delivered, progress.failed)
         tx.run(sql("redrive_progress"), (view.number, full_ns, reached, *counts, *resumed_from))
-    _conclude(tx, now, view, progress, lately)
+    _conclude(tx, now, view, progress, lately, watched)
     if view.state in _STOPPED and progress.under_way and any(_count_unstarted(tx, view)):
         take_back(tx, now, redrive_id=redrive_id)  # a worker returned a delivery unstarted after the halt
     return 0.0 if looked == _AT_ONCE else pause
@@ -65,7 +66,9 @@ class _Released(NamedTuple):
     """Seconds until the next batch may be queued."""
 
 
-def _release_more(tx: Tx, now: int, view: RedriveView, progress: Progress, lately: Progress, reached: int) -> _Released:
+def _release_more(
+    tx: Tx, now: int, view: RedriveView, progress: Progress, lately: Progress, reached: int, watched: int
+) -> _Released:
     """Queue as many deliveries as the canary, the rate limit and the replay's backlog allow."""
     full_ns, pause = view.full_ns, LOOK_S
     interval, burst = view.pace.interval_ns, view.pace.default_burst
@@ -73,8 +76,8 @@ def _release_more(tx: Tx, now: int, view: RedriveView, progress: Progress, latel
     unstarted, held = _count_unstarted(tx, view) if progress.under_way else (0, 0)
     # A delivery held by an operator does not count toward the canary batch, so another one replaces it.
     out = lately._replace(released=lately.released - held)
-    most = may_go(progress, out, view.canary, view.pace, unstarted)
-    going = 0 if fails_too_often(lately, view.canary, view.halt_percent) else min(tokens, most, _AT_ONCE)
+    most = may_go(progress, out, view.canary, view.pace, unstarted, watched)
+    going = 0 if fails_too_often(lately, view.canary, view.halt_percent, watched) else min(tokens, most, _AT_ONCE)
     if going:
         rows = tx.rows(sql("redrive_next"), (view.number, reached, going))
         released = _reopen(tx, now, view, rows)
@@ -88,7 +91,7 @@ def _release_more(tx: Tx, now: int, view: RedriveView, progress: Progress, latel
     return _Released(progress, reached, full_ns, pause)
 
 
-def _conclude(tx: Tx, now: int, view: RedriveView, progress: Progress, lately: Progress) -> None:
+def _conclude(tx: Tx, now: int, view: RedriveView, progress: Progress, lately: Progress, watched: int) -> None:
     """Complete the replay if all its deliveries have finished, or halt it if too many have failed."""
     if view.state not in (State.RELEASING, State.HALTED):
         return
@@ -97,8 +100,8 @@ def _conclude(tx: Tx, now: int, view: RedriveView, progress: Progress, lately: P
             tx.run(sql("redrive_end"), (view.number, State.DONE, now))
             after = audit_facts(digest=view.digest, **_counts(progress))
             append_audit(tx, now, ENGINE, "redrive.done", view.id, None, None, after)
-    elif view.state is State.RELEASING and fails_too_often(lately, view.canary, view.halt_percent):
-        why = f"{lately.failed:,} of {lately.ended:,} failed again, more than {view.halt_percent}%"
+    elif view.state is State.RELEASING and fails_too_often(lately, view.canary, view.halt_percent, watched):
+        why = f"{lately.failed:,} of {lately.ended + watched:,} failed again, more than {view.halt_percent}%"
         halt(tx, now, view, ENGINE, why)
 
 

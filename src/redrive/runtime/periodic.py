@@ -49,6 +49,10 @@ def shared_jobs(app: Application, disabling: Disabling) -> list[Job]:
     if app.retention is not None and app.retention.shortest is not None and not schedules_retention(app):
         retain = in_thread(partial(_retain, app.ledger, app.retention))
         jobs.append(Job("retention", RETENTION_S, retain, turn_s=RETENTION_TURN_S))
+    if app.queues:
+        from redrive.bridge.letters.background import import_jobs
+
+        jobs += import_jobs(app.ledger, app.queues)
     return jobs
 
 

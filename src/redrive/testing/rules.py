@@ -14,7 +14,7 @@ from redrive.testing.evidence import Case, Ledger, Row, Sighting
 WORDS: Final = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 """State names, indexed by their stored number."""
 
-_ENDS: Final = {"late_delivered": 2, "late_no_op": 3, "expired": 4, "withdrawn": 4, "cancelled": 5}
+_ENDS: Final = {"late_delivered": 2, "late_no_op": 3, "expired": 4, "withdrawn": 4, "imported": 4, "cancelled": 5}
 _SUCCESS: Final = {"delivered": 2, "no_op": 3}
 _DEAD: Final = 4
 _LATE, _CONFIRMED, _TOLD_TO_WAIT = 1, 8, 64
@@ -285,7 +285,7 @@ class Rules:
         if cause == "age_exhausted":
             return counted < most and (last is None or last["outcome"] != "permanent")
         if last is None:
-            return False
+            return cause == "imported"
         if cause == "permanent":
             return bool(last["outcome"] == "permanent")
         if cause == "ambiguous":

@@ -34,6 +34,8 @@ CATEGORIES = {
     *("payload_invalid", "policy", "rejected", "handler_error", "handler_timeout", "retry_requested"),
     *("confirm_failed", "undecodable", "unknown_handler"),
     *("worker_lost", "shutdown", "destination_disabled", "throttled", "own_fault", "age"),
+    *("consumer_rejected", "delivery_limit", "message_expired", "queue_overflow", "job_failed", "unspecified"),
+    "possible_copy",
 }
 CONTRACT_CATEGORIES = {
     *("dns", "connect", "tls", "timeout_unsent", "timeout_sent", "http_429", "http_5xx", "http_4xx"),
@@ -89,6 +91,7 @@ def test_words_that_are_stored() -> None:
         "permanent",
         "worker_lost",
         "ambiguous",
+        "imported",
     ]
     assert [state.value for state in DeadLetterState] == ["open", "redriven", "discarded"]
     assert [decided.value for decided in Decided] == ["created", "duplicate", "conflict", "refused"]

@@ -20,13 +20,23 @@ from redrive.ledger.records import DeadLetterView
 if TYPE_CHECKING:
     from redrive.ledger.queries.search import DeadFilter
 
-group = typer.Typer(help="Inspect, discard or correct dead letters (failed deliveries).", no_args_is_help=True)
+group = typer.Typer(help="Inspect, import, discard or correct dead letters (failed deliveries).", no_args_is_help=True)
 _PANEL = "Filters"
 Ids = Annotated[
     list[str] | None, typer.Argument(help="Delivery IDs (dlv_...); omit to select by filters", metavar="[ID]...")
 ]
 FILTERS: Mapping[str, Any] = {
     **COMMON_FILTERS,
+    "scope": Annotated[
+        str | None,
+        typer.Option(
+            "--scope",
+            "--task",
+            help="Filter by scope, a label within the tenant. For imported messages, this is the task name",
+            metavar="NAME",
+            rich_help_panel=_PANEL,
+        ),
+    ],
     "cause": Annotated[
         Cause | None,
         typer.Option(
@@ -102,7 +112,8 @@ def _table(session: Session, items: list[DeadLetterView], names: Mapping[str, st
         rows: list[tuple[Any, ...]] = []
         for item in items:
             to = names.get(item.destination, item.destination)
-            route = f"{item.event_type or item.handler}" + (f" → {to}" if to else "")
+            task = item.scope if item.cause == Cause.IMPORTED else None
+            route = f"{task or item.event_type or item.handler}" + (f" → {to}" if to else "")
             what = Text(item.delivery).append(f"\n{safe(route)}", style="dim")
             why = Text(item.cause, style="red").append(f"\n{safe(last(item))}", style="dim")
             stamp = Text(ago(item.died_at, now)).append(f"\n{utc(item.died_at)}", style="dim")

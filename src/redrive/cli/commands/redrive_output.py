@@ -12,6 +12,7 @@ from redrive.cli.commands.dead import FILTERS, dead_filter
 from redrive.cli.commands.dead import Ids as Ids
 from redrive.cli.output import ago, plural, utc, when
 from redrive.cli.session import Session
+from redrive.domain.delivery import Cause
 from redrive.domain.effect import Verdict
 from redrive.domain.gates import Rate
 from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS, LeftOut
@@ -37,6 +38,9 @@ WHY: Final[Mapping[str, str]] = {
     LeftOut.UNDER_WAY: "are still waiting or running",
     LeftOut.DELIVERED: "were delivered",
     LeftOut.CLOSED: "were cancelled or discarded",
+    LeftOut.POSSIBLE_COPY: "may have been imported twice: to replay them, select them with --category possible_copy",
+    LeftOut.TASK_EXPIRED: "are expired Celery tasks, which Celery would discard",
+    LeftOut.UNKNOWN_ORIGIN: "failed in a queue that is not configured: add it to [queues], then import again",
 }
 _SKIPPED: Final[Mapping[str, str]] = {
     "took_effect": "confirmed as applied since planning",
@@ -168,7 +172,9 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
     else:
         out.line("nothing would be replayed", style="bold")
     safe = sum(group.in_doubt for group in found.groups if group.recognised)
-    if found.in_doubt > safe:
+    if Cause.IMPORTED in found.causes:
+        out.note(f"in doubt: {found.in_doubt - safe:,} may have taken effect, so they may be processed twice")
+    elif found.in_doubt > safe:
         out.note(
             f"in doubt: {found.in_doubt - safe:,} may have taken effect; receivers that do not deduplicate by "
             "webhook-id may process these twice"
@@ -249,6 +255,10 @@ def show_report(session: Session, view: RedriveView) -> None:
     if rows:
         out.table(("COUNT", "WHAT", "WHY", "LATEST"), rows, right=("COUNT",))
     out.note(sentence(view, now))
+    if view.has_imports:
+        out.note("for imported messages, delivered means published, not seen again in the dead-letter queue")
+        if view.progress.under_way:
+            out.note("published messages stay under way until their watch period ends; a worker must be running")
     if view.failed:
         out.note("deliveries that failed again are new dead letters and will not be retried; see: redrive dead list")
     if view.may_resume(now):

@@ -26,6 +26,7 @@ from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveE
 from redrive.ledger.records import DeadCount
 from redrive.ledger.times import iso
 from redrive.operations.history import History
+from redrive.recovery.evidence import ORIGIN_DEPTH
 from redrive.recovery.plans import RATE, Pacing
 from redrive.recovery.preview import Selection, Survey
 
@@ -287,7 +288,7 @@ def _violated_rule(visit: Visit, found: Survey) -> str | None:
 
 def _suggested_reason(visit: Visit, found: Survey) -> str:
     """Suggest a replay reason from the fixes recorded in the ledger."""
-    known = [dated(one.text, visit.now) for one in found.evidence]
+    known = [dated(one.text, visit.now) for one in found.evidence if one.name != ORIGIN_DEPTH]
     return "; ".join(known[:3]) if all(one.ok for one in found.evidence) else ""
 
 

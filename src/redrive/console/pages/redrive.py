@@ -205,7 +205,8 @@ def headline(visit: Visit, view: RedriveView) -> Headline:
     began = f"Started at {clock(view.started_at, now)} and ended at " if view.started_at is not None else "Ended at "
     lead = f"{began}{clock(ended, now)} ({ago(ended, now)})."
     if standing is State.DONE:
-        title = f"Done: {progress.delivered:,} of {progress.selected:,} were delivered"
+        result = "published and not seen again" if view.has_imports else "delivered"
+        title = f"Done: {progress.delivered:,} of {progress.selected:,} were {result}"
         title += f", {progress.failed:,} failed again" if progress.failed else ""
         return Headline("ok", "ok", title, lead)
     title = f"{standing.capitalize()}: {progress.to_go:,} of {progress.selected:,} not sent"

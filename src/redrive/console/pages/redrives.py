@@ -12,6 +12,7 @@ from redrive.console.formatting import AWAITS, REDRIVES, Sign, dated, plural, se
 from redrive.console.request_context import Visit
 from redrive.domain.release import State
 from redrive.ledger.tables.redrives import RedriveView
+from redrive.recovery.evidence import ORIGIN_DEPTH
 from redrive.recovery.preview import Group, Survey
 
 _PAGE: Final = 50
@@ -81,9 +82,11 @@ def checks(visit: Visit, found: Survey, second: bool) -> Iterator[Check]:
             "tested": "Test succeeded",
             "deployed": "New version deployed",
             "restarted": "Workers restarted",
+            ORIGIN_DEPTH: "No backlog",
         }.get(one.name, one.name)
-        yield Check(icon, tone, name if one.ok else "Not fixed yet", sentence(dated(one.text, visit.now)))
-    if not found.evidence:
+        problem = "Backlog in the origin queue" if one.name == ORIGIN_DEPTH else "Not fixed yet"
+        yield Check(icon, tone, name if one.ok else problem, sentence(dated(one.text, visit.now)))
+    if all(one.name == ORIGIN_DEPTH for one in found.evidence):
         yield Check(
             "todo",
             "warn",

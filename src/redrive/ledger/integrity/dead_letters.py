@@ -45,6 +45,7 @@ def borne_out(
         Cause.PERMANENT: permanent,
         Cause.AMBIGUOUS: bool(letter.ambiguous),
         Cause.AGE_EXHAUSTED: not permanent,
+        Cause.IMPORTED: not attempts and grant.generation == 0 and bool(letter.ambiguous),
     }
     if not believable.get(letter.cause, False):  # type: ignore[call-overload]
         yield Finding("dead_letter", f"the attempts are inconsistent with the cause {letter.cause}")

@@ -24,6 +24,7 @@ _ENDS: Final = {
     "late_no_op": Disposition.NO_OP,
     "cancelled": Disposition.CANCELLED,
     "expired": Disposition.DEAD,
+    "imported": Disposition.DEAD,
     "withdrawn": Disposition.DEAD,
 }
 _DEFERRALS: Final = ("deferred", "interrupted")
@@ -289,7 +290,7 @@ class Fold:
     def _category(self) -> str | None:
         marks = [(a.fence, 0, a.category) for a in self.e.attempts]
         for t in self.e.transitions:
-            if t.kind in _DEFERRALS or t.kind == "expired" or t.kind.startswith("late_"):
+            if t.kind in _DEFERRALS or t.kind in ("expired", "imported") or t.kind.startswith("late_"):
                 marks.append((t.fence, t.transition, t.category or ""))
         return max(marks)[2] if marks else None
 
@@ -299,7 +300,7 @@ class Fold:
         Up to 0.3.0, only an unknown outcome set the flag. A replay also sets it for outcomes that retries do not treat
         as ambiguous, such as a 500 response.
         """
-        ambiguous = earlier = noted = 0
+        ambiguous = earlier = noted = int(any(t.kind == "imported" for t in self.e.transitions))
         for a in self.e.attempts:
             if a.outcome in AFTER_SUCCESS or a.flags & Flag.RULED_OUT:
                 ambiguous = earlier = noted = 0

@@ -284,6 +284,8 @@ def bury(
     )
     if tx.dialect == "sqlite":  # with a single writer, the shared counter causes no lock contention
         tx.post(sql("work_counter_add"), (json.dumps([[Counted.DEATHS, "", "", "", 1]]), 0, now))
+    if cause is Cause.IMPORTED:
+        return  # the import reports its totals
     last = category if error is None else f"{category} ({error})"
     tx.after_commit.append(partial(DEATHS.tell, delivery_id, row.handler, cause, last))
 

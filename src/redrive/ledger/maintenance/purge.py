@@ -296,6 +296,7 @@ class _Run:
             gone = tx.rows(sql(name), (cut, want))
             if gone and name == "forget_identities":
                 tx.run(sql("retention_count"), (0, max(row[0] for row in gone)))
+                tx.run(sql("foreign_forget"), (int_array(tx, (row[1] for row in gone)),))
             tx.rows(sql("purge_end"))
             return len(gone)
 

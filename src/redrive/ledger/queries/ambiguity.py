@@ -16,6 +16,8 @@ from redrive.ledger.tx import Row, Tx
 
 View = TypeVar("View", DeliveryView, DeadLetterView)
 CONFIRMED: Final = "confirmed"
+IMPORTED: Final = "imported"
+"""Transition kind of a dead letter that was imported from a broker."""
 REPORTS: Final = (*(f"{when}_{kind}" for when in ("late", "evidence") for kind in sorted(SUCCESS)), CONFIRMED)
 """Transition kinds that record a success after the lease ended, reported by the worker or confirmed by an operator."""
 
@@ -24,9 +26,14 @@ def verdicts(tx: Tx, seqs: Sequence[int]) -> dict[int, tuple[list[Row], Verdict]
     """Return each delivery's attempts (rows of ``tried``) and the verdict on whether it took effect, by seq."""
     wanted = (json.dumps(seqs),)
     tried = {seq: list(rows) for seq, rows in groupby(tx.rows(sql("tried"), wanted), itemgetter(0))}
-    reported = {seq for (seq,) in tx.rows(sql("reported_late"), wanted)}
+    noted = tx.rows(sql("reported_late"), wanted)
+    reported = {seq for seq, kind in noted if kind in REPORTS}
+    imported = {seq for seq, kind in noted if kind == IMPORTED}
     return {
-        seq: (rows, judge((Tried(*row[1:7]) for row in rows), reported=seq in reported).verdict)
+        seq: (
+            rows,
+            judge((Tried(*row[1:7]) for row in rows), reported=seq in reported, imported=seq in imported).verdict,
+        )
         for seq, rows in ((seq, tried.get(seq, [])) for seq in seqs)
     }
 
@@ -56,4 +63,5 @@ def effect_of(attempts: Iterable[AttemptView], entries: Iterable[TimelineEntry])
         Tried(a.generation, a.number, a.outcome, a.category, sum(Flag[word.upper()] for word in a.flags), a.status)
         for a in attempts
     ]
-    return judge(tried, reported=any(entry.kind in REPORTS for entry in entries))
+    kinds = {entry.kind for entry in entries}
+    return judge(tried, reported=not kinds.isdisjoint(REPORTS), imported=IMPORTED in kinds)

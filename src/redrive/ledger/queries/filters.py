@@ -10,7 +10,7 @@ import sqlalchemy as sa
 from redrive.domain.effect import TELLING, UNSURE_STATUSES
 from redrive.domain.outcome import SUCCESS, Category, Flag, OutcomeKind
 from redrive.ledger.queries import schema
-from redrive.ledger.queries.ambiguity import REPORTS
+from redrive.ledger.queries.ambiguity import IMPORTED, REPORTS
 from redrive.ledger.queries.criteria import AuditFilter as AuditFilter
 from redrive.ledger.queries.criteria import DeadFilter as DeadFilter
 from redrive.ledger.queries.criteria import DeliveryFilter as DeliveryFilter
@@ -54,9 +54,11 @@ def in_doubt(seq: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
         one.c.status.in_(sorted(UNSURE_STATUSES)),
         _has(one, TELLING),
     )
-    return sa.and_(
-        _exists(one, one.c.seq == seq, may_have_acted, ~ruled_out), *(~success.exists() for success in _successes(seq))
+    doubts = sa.union_all(
+        _one(one, one.c.seq == seq, may_have_acted, ~ruled_out),
+        _one(transition, transition.c.seq == seq, transition.c.kind == IMPORTED),
     )
+    return sa.and_(doubts.exists(), *(~success.exists() for success in _successes(seq)))
 
 
 def took_effect(seq: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:

@@ -16,7 +16,7 @@ from redrive.domain.outcome import Category
 from redrive.errors import NotFound
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.admission import OVER_CEILING
-from redrive.ledger.queries.ambiguity import effect_of, judged
+from redrive.ledger.queries.ambiguity import IMPORTED, effect_of, judged
 from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry, hold_word, iso, span
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.history import hold_of
@@ -369,7 +369,7 @@ class _Timeline:
     def _dead(self, row: Row) -> None:
         number, generation, state, cause, category, count, died_at, _ = row
         known = effect_of([a for a in self.attempts if a.generation <= generation], ())
-        ambiguous = known.verdict is Verdict.IN_DOUBT
+        ambiguous = known.verdict is Verdict.IN_DOUBT or any(entry[2] == IMPORTED for entry in self.transitions)
         unsure = "; it may still have taken effect" if ambiguous else ""
         gone = category == Category.GONE and bool(self.tx.rows(sql("destination_gone"), (self.view.destination,))[0][0])
         disabled = "; 410 Gone disabled its destination" if gone else ""

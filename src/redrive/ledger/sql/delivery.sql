@@ -79,15 +79,15 @@ FROM json_each(?1) j CROSS JOIN attempt a ON a.seq = j.value
 ORDER BY a.seq, a.fence
 
 -- name: reported_late (postgres)
--- Which of these deliveries had a success reported after its lease had ended. $1 JSON array of seqs
-SELECT DISTINCT t.seq
+-- Which of these deliveries were imported, or had a success reported after the lease ended. $1 JSON array of seqs
+SELECT DISTINCT t.seq, t.kind
 FROM json_array_elements_text($1::text::json) AS j (seq)
 CROSS JOIN LATERAL (SELECT t.seq, t.kind FROM {schema}.transition t WHERE t.seq = j.seq::bigint OFFSET 0) AS t
-WHERE t.kind IN ('late_delivered', 'late_no_op', 'evidence_delivered', 'evidence_no_op', 'confirmed')
+WHERE t.kind IN ('late_delivered', 'late_no_op', 'evidence_delivered', 'evidence_no_op', 'confirmed', 'imported')
 
 -- name: reported_late (sqlite)
-SELECT DISTINCT t.seq FROM json_each(?1) j CROSS JOIN transition t ON t.seq = j.value
-WHERE t.kind IN ('late_delivered', 'late_no_op', 'evidence_delivered', 'evidence_no_op', 'confirmed')
+SELECT DISTINCT t.seq, t.kind FROM json_each(?1) j CROSS JOIN transition t ON t.seq = j.value
+WHERE t.kind IN ('late_delivered', 'late_no_op', 'evidence_delivered', 'evidence_no_op', 'confirmed', 'imported')
 
 -- name: event_whole
 -- $1 event_id $2 limit

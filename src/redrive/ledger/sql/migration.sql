@@ -125,6 +125,8 @@ DROP TABLE IF EXISTS dead_letter;
 DROP TABLE IF EXISTS transition;
 DROP TABLE IF EXISTS repeat;
 DROP TABLE IF EXISTS repeat_count;
+DROP TABLE IF EXISTS foreign_letter;
+DROP TABLE IF EXISTS foreign_queue;
 DROP TABLE IF EXISTS redrive_item;
 DROP TABLE IF EXISTS redrive;
 DROP TABLE IF EXISTS job_schedule;

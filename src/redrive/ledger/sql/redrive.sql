@@ -249,6 +249,7 @@ WHERE redrive = ?1 AND dead_letter IN (SELECT value FROM json_each(?2))
 -- name: redrive_ended
 -- In-flight items whose latest generation from this replay has ended. Returns the dead letter, release time, state,
 -- category of the new dead letter and category of the withdrawal. Later generations belong to other replays.
+-- Imported messages that were published are left to foreign_settled.
 -- $1 redrive $2 limit
 SELECT i.dead_letter, i.at, CASE WHEN s.generation = i.generation THEN s.disposition ELSE 4 END,
        (SELECT n.category FROM {schema}.dead_letter n WHERE n.seq = i.seq AND n.generation = i.generation),
@@ -259,7 +260,8 @@ FROM (SELECT u.dead_letter, u.seq, u.at,
              AS generation
       FROM {schema}.redrive_item u WHERE u.redrive = $1::bigint AND u.state = 'under_way') i
 JOIN {schema}.delivery_state s ON s.seq = i.seq
-WHERE s.disposition > 1 OR s.generation > i.generation
+WHERE s.disposition > 3 OR s.generation > i.generation
+   OR (s.disposition > 1 AND (SELECT f.seq FROM {schema}.foreign_letter f WHERE f.seq = i.seq) IS NULL)
 ORDER BY i.dead_letter LIMIT $2::bigint
 
 -- name: redrive_taken

@@ -98,7 +98,7 @@ WITH past AS MATERIALIZED (
   FOR UPDATE SKIP LOCKED
 )
 DELETE FROM {schema}.identity i USING past p WHERE i.delivery_id = p.delivery_id
-RETURNING i.purged_at
+RETURNING i.purged_at, i.seq
 
 -- name: forget_identities (sqlite)
 -- Delete expired delivery tombstones. The highest seq is kept because the next seq is derived from it.
@@ -106,7 +106,7 @@ RETURNING i.purged_at
 DELETE FROM identity
 WHERE seq IN (SELECT seq FROM identity WHERE purged_at <= ?1 AND seq < (SELECT max(seq) FROM identity)
               ORDER BY purged_at LIMIT ?2)
-RETURNING purged_at
+RETURNING purged_at, seq
 
 -- name: forget_events (postgres)
 -- Delete expired event tombstones once no expired delivery tombstones remain. Otherwise an event could be republished

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple, Self
 
-from redrive.domain.delivery import Disposition
+from redrive.domain.delivery import Cause, Disposition
 from redrive.domain.gates import Rate
 from redrive.domain.identity import from_text
 from redrive.domain.release import Progress, State
@@ -18,6 +18,8 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Row, Tx, int_array
 
 HIGHEST: Final = 2**63 - 1
+NOT_SEEN_AGAIN: Final = "not_seen_again"
+"""The result of an imported message that was published and did not return to the dead-letter queue."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,6 +119,11 @@ class RedriveView(Record):
     def awaits_approval(self) -> bool:
         """Whether a second person must still approve the plan before it can be released."""
         return self.state is State.PLANNED and self.needs_approval and self.approver is None
+
+    @property
+    def has_imports(self) -> bool:
+        """Whether the plan includes messages that were imported from a broker."""
+        return Cause.IMPORTED in self.shown.get("causes", ())
 
     def may_resume(self, now: int) -> bool:
         """Return whether the replay is halted and can be resumed at ``now``.
@@ -272,6 +279,12 @@ def settle(tx: Tx, now: int, redrive: RedriveView, limit: int) -> Settled:
     if len(ends) < limit:
         taken = tx.rows(sql("redrive_taken"), (redrive.number, limit - len(ends)))
         ends += [(letter, out_at, ("skipped", "purged")) for letter, out_at in taken]  # the result was purged too
+    if len(ends) < limit:
+        watched = tx.rows(sql("foreign_settled"), (redrive.number, limit - len(ends)))
+        ends += [
+            (letter, out_at, ("failed", reason) if reason else ("delivered", NOT_SEEN_AGAIN))
+            for letter, out_at, reason in watched
+        ]
     found: dict[tuple[str, str | None], list[int]] = {}
     counts, earlier = Counter[str](), Counter[str]()
     for letter, out_at, end in ends:

@@ -1,0 +1,84 @@
+"""Importing in workers: always for queues with ``import = true``, and for other queues during a replay."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Mapping
+from contextlib import aclosing
+from typing import Final
+
+from redrive.bridge.letters.importer import Importer, register, stopped
+from redrive.bridge.letters.source import Source, is_importable
+from redrive.bridge.settings import QueueSettings
+from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.election import take_turn
+from redrive.ledger.statements import sql, steady
+from redrive.ledger.tables import foreign_letters
+from redrive.ledger.tx import Tx
+from redrive.recovery.steps import ENGINE, LOOK_S
+from redrive.worker.maintenance import Job, in_thread
+
+CHECK_S: Final = 2.0
+TAKEOVER_S: Final = 15.0
+"""Seconds after which another worker replaces an importer that has stopped."""
+_RENEW_S: Final = 3.0
+_REGISTER_S: Final = 30.0
+_IDLE_WAIT_S: Final = 5.0
+"""Duration of a read while no replay is waiting for its result. SQS bills every request."""
+
+
+def import_jobs(ledger: Ledger, queues: Mapping[str, QueueSettings]) -> list[Job]:
+    """Return a maintenance task for each queue that has dead letters to import."""
+    names = [name for name, queue in queues.items() if is_importable(queue)]
+    return [Job(f"importing dead letters of {name}", CHECK_S, _Task(ledger, queues, name).run) for name in names]
+
+
+class _Task:
+    """Imports a queue's dead letters, in one worker of the fleet at a time."""
+
+    def __init__(self, ledger: Ledger, queues: Mapping[str, QueueSettings], name: str) -> None:
+        self._ledger, self._queues, self._name = ledger, queues, name
+        self._register_at = 0.0
+
+    async def run(self) -> None:
+        if not self._queues[self._name].auto_import and not await self._is_registered():
+            return
+        source = Source.of(self._queues, self._name)
+        if not await self._take_turn(source, TAKEOVER_S):
+            return
+        always = any(queue.auto_import for queue in source.origins)
+        async with aclosing(Importer(self._ledger, source, ENGINE)) as importer:
+            while True:
+                if await self._check_in(source):
+                    if (drained_at := await importer.read_batch()) is not None:
+                        await importer.mark_drained(drained_at)
+                        await asyncio.sleep(LOOK_S)
+                elif always:
+                    await importer.read_batch(_IDLE_WAIT_S)
+                else:
+                    await asyncio.sleep(CHECK_S)
+
+    async def _is_registered(self) -> bool:
+        return self._name in await self._ledger.read(foreign_letters.queues)
+
+    async def _check_in(self, source: Source) -> bool:
+        """Keep the role and the recorded settings current, and return whether a replay is watching the source."""
+        await self._take_turn(source, _RENEW_S)  # after a long stall there may be two importers, which is safe
+        if time.monotonic() >= self._register_at:
+            await register(self._ledger, source)
+            self._register_at = time.monotonic() + _REGISTER_S
+
+        def query(tx: Tx) -> bool:
+            steady(tx)
+            known = foreign_letters.queues(tx)
+            for queue in source.origins:
+                if reason := known[queue.name].stopped:
+                    raise stopped(queue.name, reason)
+            replaying = {name for (name,) in tx.rows(sql("foreign_queues_replaying"))}
+            return any(queue.name in replaying for queue in source.origins)
+
+        return await self._ledger.read(query)
+
+    async def _take_turn(self, source: Source, seconds: float) -> bool:
+        return await in_thread(lambda stop: take_turn(self._ledger, f"import {source.key}", seconds))()

@@ -1,0 +1,138 @@
+"""Reads the identity, task name and failure reason of a broker's dead letter. Nothing is ever unpickled."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from base64 import b64decode
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from redrive.bridge.broker import Received
+from redrive.bridge.message import ID_HEADER, Message, encode
+from redrive.domain.identity import from_text
+from redrive.domain.outcome import Category
+from redrive.domain.values import MAX_NAME
+from redrive.errors import InvalidInput, PayloadTooLarge
+
+MAX_BODY: Final = 16 * 2**20
+"""Size limit of an imported message's body, in bytes. It is RabbitMQ's default limit."""
+_DELIVERY_COUNTERS: Final = ("x-delivery-count", "x-acquired-count")
+"""Headers that RabbitMQ changes each time that it delivers a message."""
+_RABBITMQ_REASONS: Final[Mapping[str | None, Category]] = {
+    "rejected": Category.CONSUMER_REJECTED,
+    "expired": Category.MESSAGE_EXPIRED,
+    "maxlen": Category.QUEUE_OVERFLOW,
+    "delivery_limit": Category.DELIVERY_LIMIT,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Letter:
+    """A broker's dead letter, ready to be stored.
+
+    Attributes:
+        payload: The whole message, encoded.
+        body_hash: SHA-256 of the body alone.
+        origin: The broker's name of the queue in which the message failed.
+        foreign_id: Identifies this failure of the message.
+        unique: Whether no other message has this ``foreign_id``. False on RabbitMQ, where it is a hash.
+        redelivered: Whether an earlier import may have stored the message without acknowledging it.
+        reason: Why the broker dead-lettered the message.
+        sent_as: The ID of the delivery that published the message, if any.
+        job_id: Identifies the Celery task or BullMQ job across failures.
+        task: The name of the Celery task or BullMQ job.
+        expires_at: Time after which Celery discards the task, in microseconds UTC.
+    """
+
+    payload: bytes = field(repr=False)
+    body_hash: str
+    origin: str
+    foreign_id: str
+    unique: bool
+    redelivered: bool
+    reason: Category
+    sent_as: bytes | None
+    job_id: str | None
+    task: str | None
+    expires_at: int | None
+
+
+def read(kind: str, received: Received) -> Letter:
+    """Describe a message from a dead-letter queue. Raises :class:`InvalidInput` if it cannot be stored."""
+    message = received.message
+    if len(message.body) > MAX_BODY:
+        raise PayloadTooLarge(f"a message of {len(message.body):,} bytes exceeds the import limit of 16 MiB")
+    origin = message.origin or {}
+    job: Mapping[str, Any]
+    if kind == "bullmq":
+        job_id = _sha256(repr((origin["job_id"], origin["timestamp"])).encode())
+        job = {"id": job_id, "task": message.headers.get("name")}
+        foreign_id, reason = f"{job_id}:{origin['finished_on']}", Category.JOB_FAILED
+    elif kind == "sqs":
+        job = _celery_task(_kombu_headers(message.body))
+        moved = "DeadLetterQueueSourceArn" in received.attributes
+        foreign_id, reason = str(received.id), Category.DELIVERY_LIMIT if moved else Category.UNSPECIFIED
+    else:
+        job = _celery_task(message.headers)
+        foreign_id = _content_hash(message)
+        reason = _RABBITMQ_REASONS.get(_label(message.headers.get("x-first-death-reason")), Category.UNSPECIFIED)
+    return Letter(
+        payload=encode(message),
+        body_hash=_sha256(message.body),
+        origin=_label(origin.get("queue"), 255) or "?",
+        foreign_id=foreign_id,
+        unique=kind != "rabbitmq",
+        redelivered=received.redelivered,
+        reason=reason,
+        sent_as=_delivery_id(message.headers.get(ID_HEADER)),
+        job_id=_label(job.get("id")),
+        task=_label(job.get("task")),
+        expires_at=_instant(job.get("expires")),
+    )
+
+
+def _content_hash(message: Message) -> str:
+    headers = {name: value for name, value in message.headers.items() if name not in _DELIVERY_COUNTERS}
+    return _sha256(encode(replace(message, headers=headers)))
+
+
+def _celery_task(headers: Any) -> Mapping[str, Any]:
+    """Return the headers if they describe a Celery task (message protocol 2), otherwise nothing."""
+    return headers if isinstance(headers, Mapping) and "task" in headers and "id" in headers else {}
+
+
+def _kombu_headers(body: bytes) -> Any:
+    """Return the headers of the JSON envelope that Celery sends to SQS, by default in base64."""
+    try:
+        return json.loads(body if body.startswith(b"{") else b64decode(body, validate=True))["headers"]
+    except (ValueError, TypeError, KeyError, RecursionError):
+        return None
+
+
+def _label(value: Any, longest: int = MAX_NAME) -> str | None:
+    """Reduce a producer's text to a short, printable label. Return None for any other value."""
+    if not isinstance(value, str):
+        return None
+    return "".join(char if char.isprintable() else "?" for char in value[:longest]).strip() or None
+
+
+def _delivery_id(value: Any) -> bytes | None:
+    try:
+        return from_text("dlv", value) if isinstance(value, str) else None
+    except InvalidInput:
+        return None
+
+
+def _instant(value: Any) -> int | None:
+    try:
+        moment = datetime.fromisoformat(value)
+    except (TypeError, ValueError):
+        return None
+    return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp() * 1_000_000)
+
+
+def _sha256(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()

@@ -1,0 +1,155 @@
+"""Moves dead letters from a broker to the ledger: receive a batch, commit it, then acknowledge it.
+
+A message is never read and put back on purpose, because a RabbitMQ quorum queue drops it after 20 deliveries.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Final, NoReturn
+
+from redrive.bridge.adapters import open_broker
+from redrive.bridge.broker import Received
+from redrive.bridge.letters import formats
+from redrive.bridge.letters.source import Source
+from redrive.bridge.letters.store import store
+from redrive.bridge.settings import QueueSettings
+from redrive.errors import Conflict, InvalidInput, LedgerError, RedriveError
+from redrive.ledger.base import Ledger
+from redrive.ledger.migrate import is_older
+from redrive.ledger.statements import sql
+from redrive.ledger.stats import fleet
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tx import Tx
+from redrive.worker.failures import Failures
+
+BATCH: Final = 100
+WATCH_S: Final = 60.0
+"""Default watch period, for brokers that have no retry window of their own."""
+_FIRST_RELEASE: Final = "0.5.0.dev0"
+"""Older workers would count a replayed message as delivered without watching for it to fail again."""
+
+
+class Importer:
+    """Imports one dead-letter queue. Several importers can safely read the same queue."""
+
+    def __init__(self, ledger: Ledger, source: Source, actor: str) -> None:
+        self._ledger, self._source, self._actor = ledger, source, actor
+        self._broker = open_broker(source.queue)
+        self.counts = Counter[str]()
+        """Running totals, under the names in :data:`redrive.bridge.letters.store.COUNTS`."""
+
+    async def aclose(self) -> None:
+        """Disconnect from the broker."""
+        await self._broker.close()
+
+    async def depth(self) -> int:
+        """Count the dead letters in the broker without reading any."""
+        return (await self._broker.depth()).dead or 0
+
+    async def run(self, progress: Callable[[int], None] = lambda done: None) -> None:
+        """Import until the dead-letter queue is empty, and let workers resume a stopped import."""
+        await register(self._ledger, self._source)
+        while (drained_at := await self.read_batch()) is None:
+            progress(self.counts["imported"] + self.counts["already_imported"])
+        await self._ledger.transact(lambda tx, now: self._update(tx, "foreign_queue_stop", None), "maintenance")
+        await self.mark_drained(drained_at)
+
+    async def read_batch(self, wait_s: float = 0.0) -> int | None:
+        """Import one batch. If the queue was empty instead, return the ledger time at which the read began."""
+        began_at = self._ledger.estimate()
+        if batch := await self._broker.receive(BATCH, wait_s, dead=True):
+            await self._import(batch)
+            return None
+        return began_at
+
+    async def mark_drained(self, at: int) -> None:
+        """Record that everything dead-lettered before ``at`` is imported, which ends the watches up to that time."""
+        await self._ledger.transact(lambda tx, now: self._update(tx, "foreign_queue_drained", at), "maintenance")
+
+    async def _import(self, batch: Sequence[Received]) -> None:
+        letters, stored, problem = [], [], None
+        for received in batch:
+            try:
+                letters.append(formats.read(self._source.queue.kind, received))
+            except InvalidInput as error:
+                problem = error
+            else:
+                stored.append(received)
+        try:
+            self.counts.update(await self._commit(letters))
+        except Exception as error:
+            await self._stop(error)
+        await self._broker.ack(stored)
+        if problem is not None:
+            await self._stop(problem)
+
+    async def _commit(self, letters: Sequence[formats.Letter]) -> Counter[str]:
+        """Store a batch, holding on to its messages for as long as the ledger fails."""
+
+        def operation(tx: Tx, now: int) -> Counter[str]:
+            return store(tx, now, self._ledger, self._source, letters, self._actor)
+
+        failures = Failures(f"storing dead letters of {self._source.queue.name}", random.random)
+        while True:
+            try:
+                return await self._ledger.transact(operation, "enqueue")
+            except LedgerError as error:
+                # The commit may have succeeded before the connection was lost.
+                letters = [replace(letter, redelivered=True) for letter in letters]
+                await asyncio.sleep(failures.failed(error))
+
+    async def _stop(self, error: Exception) -> NoReturn:
+        """Keep workers from reading a message again and again, until an operator completes an import."""
+        name = self._source.queue.name
+        reason = error.message if isinstance(error, RedriveError) else type(error).__name__
+
+        def operation(tx: Tx, now: int) -> None:
+            self._update(tx, "foreign_queue_stop", reason)
+            append_audit(tx, now, self._actor, "queue.import_stopped", f"destination {name}", reason)
+
+        await self._ledger.transact(operation)
+        raise stopped(name, reason) from error
+
+    def _update(self, tx: Tx, statement: str, value: object) -> None:
+        tx.many(sql(statement), [(queue.name, value) for queue in self._source.origins])
+
+
+def stopped(name: str, reason: str) -> Conflict:
+    """Build the error for an import that needs an operator."""
+    return Conflict(
+        f"importing the dead letters of {name} has stopped: {reason}",
+        param="queue",
+        hint=f"the message is still in the broker; move it to another queue, then run: redrive dead import {name}",
+    )
+
+
+async def register(ledger: Ledger, source: Source) -> None:
+    """Record the settings and depth of a source's queues. Raises :class:`Conflict` while older workers run."""
+    rows = [(one.name, source.key, one.queue, int(one.idempotent), *await _inspect(one)) for one in source.origins]
+
+    def operation(tx: Tx, now: int) -> None:
+        for worker in fleet.workers(tx, now):
+            if not worker.stale and is_older(worker.version, _FIRST_RELEASE):
+                raise Conflict(
+                    f"cannot import while redrive {worker.version} runs on {worker.host} (pid {worker.pid})",
+                    param="queue",
+                    hint="upgrade or stop older workers, which would not halt a replay whose messages fail again",
+                )
+        tx.many(sql("foreign_queue_save"), [(*row, now) for row in rows])
+
+    await ledger.transact(operation, "maintenance")
+
+
+async def _inspect(queue: QueueSettings) -> tuple[int, int | None]:
+    """Return a queue's watch period in microseconds, and its depth."""
+    broker = open_broker(queue)
+    try:
+        watch_s = queue.watch or await broker.retry_window_s() or WATCH_S
+        return round(watch_s * 1_000_000), (await broker.depth()).ready
+    finally:
+        await broker.close()

@@ -1,0 +1,59 @@
+"""A dead-letter queue and the configured queues that share it."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from typing import NamedTuple, Self
+from urllib.parse import unquote, urlsplit
+
+from redrive.bridge.settings import QueueSettings
+from redrive.errors import ConfigError
+
+
+class Source(NamedTuple):
+    """A dead-letter queue or BullMQ failed set."""
+
+    key: str
+    """A hash of its address, without credentials."""
+    queue: QueueSettings
+    """The queue whose settings are used to read it."""
+    origins: tuple[QueueSettings, ...]
+    """All configured queues whose dead letters it receives, ordered by name."""
+
+    @classmethod
+    def of(cls, queues: Mapping[str, QueueSettings], name: str) -> Self:
+        """Return the source of a queue's dead letters. Raises :class:`ConfigError` if it has none."""
+        queue = queues.get(name)
+        if queue is None:
+            known = f"the queues are: {', '.join(sorted(queues))}" if queues else f"add [queues.{name}] to redrive.toml"
+            raise ConfigError(f"queue {name!r} is not configured", param="queue", hint=known)
+        if not is_importable(queue):
+            raise ConfigError(
+                f"queue {name} has no dead-letter queue to import",
+                param="queue",
+                hint="importing needs a bullmq queue, or a rabbitmq or sqs queue with the dead option",
+            )
+        key = _key(queue)
+        alike = (one for _, one in sorted(queues.items()) if _dead_name(one) == _dead_name(queue))
+        return cls(key, queue, tuple(one for one in alike if _key(one) == key))
+
+    def owner(self, origin: str) -> QueueSettings:
+        """Return the configured queue that the broker calls ``origin``, or else the queue being imported."""
+        return next((one for one in (self.queue, *self.origins) if one.queue == origin), self.queue)
+
+
+def is_importable(queue: QueueSettings) -> bool:
+    """Return whether a queue has dead letters that can be imported."""
+    return queue.kind == "bullmq" or (queue.kind in ("rabbitmq", "sqs") and queue.dead is not None)
+
+
+def _dead_name(queue: QueueSettings) -> tuple[str, str]:
+    return queue.kind, queue.dead or f"{queue.prefix}:{queue.queue}"
+
+
+def _key(queue: QueueSettings) -> str:
+    url = urlsplit(queue.resolve_url())
+    path = url.path.removesuffix(f"/{queue.queue}") if queue.kind == "sqs" else url.path
+    address = (url.hostname, url.port, unquote(path).strip("/"), queue.region, _dead_name(queue))
+    return hashlib.sha256(repr(address).encode()).hexdigest()[:32]

@@ -1,0 +1,135 @@
+"""Stores a batch of a broker's dead letters, linking each to the replay in which it failed again."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from redrive.bridge.letters.formats import Letter
+from redrive.bridge.letters.source import Source
+from redrive.bridge.message import CONTENT_TYPE
+from redrive.bridge.settings import QueueSettings
+from redrive.domain import identity
+from redrive.domain.delivery import Cause, Decided, Disposition, NewDelivery
+from redrive.domain.envelope import payload_hash
+from redrive.domain.outcome import Category
+from redrive.errors import Conflict
+from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.close import bury, end_waiting, note, state_of
+from redrive.ledger.queries.ambiguity import IMPORTED
+from redrive.ledger.statements import sql, steady
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tx import Tx
+
+COUNTS: Final = ("imported", "failed_again", "possible_copies", "unknown_origin", "already_imported")
+"""The counts that an import reports. The middle three are included in ``imported``."""
+_TENANT: Final = "default"
+
+
+class _Lineage(NamedTuple):
+    parent: int | None = None
+    replays: int = 0
+
+
+class _Entry(NamedTuple):
+    """A letter that is about to be inserted."""
+
+    letter: Letter
+    queue: QueueSettings
+    ordinal: int
+    copy_of: _Lineage | None
+    """For a possible copy, the lineage of the identical letter."""
+
+
+def store(tx: Tx, now: int, ledger: Ledger, source: Source, letters: Sequence[Letter], actor: str) -> Counter[str]:
+    """Create a dead delivery for each new letter, and return the :data:`COUNTS`."""
+    steady(tx)
+    for queue in source.origins:
+        tx.rows(sql("foreign_queue_lock"), (queue.name,))
+    entries = _new_entries(tx, source, letters)
+    counts = Counter(imported=len(entries), already_imported=len(letters) - len(entries))
+    if not entries:
+        return counts
+    for entry, made in zip(entries, ledger.accept_own(tx, now, [_delivery(one) for one in entries]), strict=True):
+        if made.decided is not Decided.CREATED:
+            raise Conflict(f"a message has the key of delivery {identity.to_text('dlv', made.delivery_id)}")
+        lineage = _lineage(tx, entry) if entry.copy_of is None else entry.copy_of
+        _dead_letter(tx, now, made.seq, entry, lineage, actor)
+        counts["failed_again"] += lineage.parent is not None
+        counts["possible_copies"] += entry.copy_of is not None
+        counts["unknown_origin"] += entry.letter.origin != entry.queue.queue
+    append_audit(tx, now, actor, "queue.imported", f"destination {source.queue.name}", after=json.dumps(+counts))
+    return counts
+
+
+def _new_entries(tx: Tx, source: Source, letters: Sequence[Letter]) -> list[_Entry]:
+    """Skip the letters that are certainly stored, and number the identical ones.
+
+    Identical messages within a batch are never copies of each other, since the broker handed out both at once.
+    """
+    entries = []
+    seen = Counter[str]()
+    for letter in letters:
+        queue = source.owner(letter.origin)
+        known = tx.rows(sql("foreign_known"), (queue.name, letter.foreign_id))
+        if letter.unique and (known or seen[letter.foreign_id]):
+            continue
+        seen[letter.foreign_id] += 1
+        ordinal, parent, replays = known[0] if known else (0, None, 0)
+        copy_of = _Lineage(parent, replays) if known and letter.redelivered else None
+        entries.append(_Entry(letter, queue, ordinal + seen[letter.foreign_id], copy_of))
+    return entries
+
+
+def _delivery(entry: _Entry) -> NewDelivery:
+    letter, queue = entry.letter, entry.queue
+    key = f"imported:{letter.foreign_id}:{entry.ordinal}"
+    return NewDelivery(
+        delivery_id=identity.delivery_id(queue.handler, _TENANT, key),
+        handler=queue.handler,
+        tenant=_TENANT,
+        destination=queue.name,
+        policy=queue.policy,
+        payload_hash=payload_hash(CONTENT_TYPE, letter.payload),
+        payload=letter.payload,
+        content_type=CONTENT_TYPE,
+        scope=letter.task,
+        key_text=key,
+    )
+
+
+def _lineage(tx: Tx, entry: _Entry) -> _Lineage:
+    """Find the replayed letter that has now failed again. The body is compared only if the message has no ID."""
+    letter, queue = entry.letter, entry.queue.name
+    found = tx.rows(sql("foreign_parent_by_id"), (letter.sent_as, letter.origin)) if letter.sent_as else []
+    if not found and letter.job_id:
+        found = tx.rows(sql("foreign_parent_by_job"), (queue, letter.job_id))
+    if not letter.sent_as and not letter.job_id:
+        found = tx.rows(sql("foreign_parent_by_body"), (queue, letter.body_hash))
+    return next((_Lineage(parent, replays + 1) for parent, replays in found), _Lineage())
+
+
+def _dead_letter(tx: Tx, now: int, seq: int, entry: _Entry, lineage: _Lineage, actor: str) -> None:
+    """End a new delivery as a dead letter before any worker can see it."""
+    letter = entry.letter
+    state = state_of(tx, seq)
+    assert state is not None  # inserted by this transaction
+    category = letter.reason if entry.copy_of is None else Category.POSSIBLE_COPY
+    note(tx, now, seq, IMPORTED, 0, 0, category, str(actor), _describe(tx, letter, lineage))
+    end_waiting(tx, seq, state, Disposition.DEAD, category, ambiguous=True)
+    bury(tx, now, seq, state, Cause.IMPORTED, category, ambiguous=True)
+    identifiers = (entry.queue.name, letter.origin, letter.foreign_id, entry.ordinal, letter.job_id, letter.body_hash)
+    tx.post(sql("foreign_insert"), (seq, *identifiers, letter.reason, letter.task, letter.expires_at, *lineage))
+
+
+def _describe(tx: Tx, letter: Letter, lineage: _Lineage) -> str:
+    """Write the import's line in the delivery's timeline."""
+    what = f"task {letter.task}" if letter.task else "the message"
+    text = f"{what} failed in queue {letter.origin} ({letter.reason})"
+    if lineage.parent is not None:
+        text += f" after replay {lineage.replays}"
+        for row in tx.rows(sql("delivery_named"), (lineage.parent,)):  # none after a purge
+            text += f", sent as {identity.to_text('dlv', bytes(row[0]))}"
+    return text

@@ -1,0 +1,80 @@
+"""``dead import``: move a broker's dead letters into the ledger."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from redrive.cli.command import command
+from redrive.cli.commands import dead_resolve
+from redrive.cli.output import plural
+from redrive.cli.session import Session
+from redrive.domain.actor import Role, permit
+
+if TYPE_CHECKING:
+    from redrive.bridge.settings import QueueSettings
+
+Queue = Annotated[str, typer.Argument(help="Name of a queue in redrive.toml", metavar="NAME")]
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Count the dead letters in the broker, without reading them")]
+_NOTES: Final = {
+    "failed_again": "failed again after a replay",
+    "possible_copies": "may be copies from an interrupted import, so plans leave them out",
+    "unknown_origin": "failed in queues that are not configured, and cannot be replayed until they are",
+    "already_imported": "had been imported before",
+}
+
+
+def import_(session: Session, name: Queue, dry_run: DryRun = False) -> int | None:
+    """Import the dead letters of an SQS, RabbitMQ or BullMQ queue.
+
+    Each message is deleted from the dead-letter queue once the ledger has stored it. BullMQ jobs stay in the failed
+    set. Nothing is replayed, and an interrupted import loses nothing.
+
+    Example: redrive dead import orders
+    """
+    from redrive.bridge.letters.importer import Importer
+    from redrive.bridge.letters.source import Source
+    from redrive.bridge.letters.store import COUNTS
+
+    app = session.app()
+    ledger = app.ledger
+    permit(session.actor, Role.OPERATOR, "import dead letters", None)
+    source = Source.of(app.queues, name)
+
+    async def run() -> dict[str, int]:
+        async with aclosing(Importer(ledger, source, session.actor)) as importer:
+            depth = await importer.depth()
+            if not dry_run:
+                with session.out.progress("importing") as progress:
+                    await importer.run(lambda done: progress(done, max(done, depth)))
+            return {"depth": depth, **{what: importer.counts[what] for what in COUNTS}}
+
+    counts = asyncio.run(run())
+    if not session.out.is_table:
+        session.out.document({"queue": name, "dry_run": dry_run, **counts})
+    elif dry_run:
+        session.out.line(f"{name} has {plural(counts['depth'], 'dead letter')} in the broker; nothing was read")
+    else:
+        _report(session, source.queue, counts)
+    return 0
+
+
+def _report(session: Session, queue: QueueSettings, counts: Mapping[str, int]) -> None:
+    out = session.out
+    out.line(f"imported {plural(counts['imported'], 'dead letter')} of {queue.name}", style="bold")
+    for what, text in _NOTES.items():
+        if counts[what]:
+            out.note(f"{counts[what]:,} {text}")
+    if not counts["imported"]:
+        return
+    if queue.dead:
+        out.note(f'alarms on {queue.dead} no longer see them; alert on redrive_deliveries{{disposition="dead"}}')
+    out.note(f"preview a replay: redrive replay --destination {queue.name}")
+
+
+group = dead_resolve.group
+command(group, "import", settings=("actor",))(import_)

@@ -1,0 +1,105 @@
+-- Dead letters imported from message brokers: their identity, their lineage and the watch after a replay.
+
+-- name: foreign_queues
+-- Every queue whose dead letters have been imported, as foreign_letters.ForeignQueue.
+SELECT queue, source, origin, idempotent, watch_us, depth, checked_at, stopped FROM {schema}.foreign_queue
+
+-- name: foreign_queue_save
+-- Parameters in column order.
+INSERT INTO {schema}.foreign_queue (queue, source, origin, idempotent, watch_us, depth, checked_at)
+VALUES ($1::text, $2::text, $3::text, $4::bigint, $5::bigint, $6::bigint, $7::bigint)
+ON CONFLICT (queue) DO UPDATE
+SET source = excluded.source, origin = excluded.origin, idempotent = excluded.idempotent, watch_us = excluded.watch_us,
+    depth = excluded.depth, checked_at = excluded.checked_at
+
+-- name: foreign_queue_lock
+-- Serialize the importers of a queue until the transaction ends. $1 queue
+SELECT queue FROM {schema}.foreign_queue WHERE queue = $1::text FOR UPDATE
+
+-- name: foreign_queue_drained
+-- $1 queue $2 start of a read that reached the end of the dead-letter queue
+UPDATE {schema}.foreign_queue SET drained_at = $2::bigint WHERE queue = $1::text AND stopped IS NULL
+
+-- name: foreign_queue_stop
+-- $1 queue $2 reason, or null to resume
+UPDATE {schema}.foreign_queue SET stopped = $2::text WHERE queue = $1::text
+
+-- name: foreign_queues_replaying
+-- The queues that have imported messages in flight in a replay.
+SELECT DISTINCT f.queue FROM {schema}.redrive_item i CROSS JOIN {schema}.foreign_letter f
+WHERE i.state = 'under_way' AND f.seq = i.seq
+
+-- name: foreign_insert
+-- Parameters in column order.
+INSERT INTO {schema}.foreign_letter (seq, queue, origin, foreign_id, ordinal, job_id, body_hash, reason, task,
+                                     expires_at, parent, replays)
+VALUES ($1::bigint, $2::text, $3::text, $4::text, $5::bigint, $6::text, $7::text, $8::text, $9::text, $10::bigint,
+        $11::bigint, $12::bigint)
+
+-- name: foreign_known
+-- The newest letter with a foreign ID: its ordinal, parent and replays. $1 queue $2 foreign ID
+SELECT ordinal, parent, replays FROM {schema}.foreign_letter WHERE foreign_id = $2::text AND queue = $1::text
+ORDER BY ordinal DESC LIMIT 1
+
+-- name: foreign_parent_by_id
+-- The seq and replays of the letter that a redrive-id names, even if only its tombstone is left.
+-- $1 delivery_id $2 origin
+SELECT f.seq, f.replays FROM {schema}.identity i CROSS JOIN {schema}.foreign_letter f
+WHERE i.delivery_id = $1::bytea AND f.seq = i.seq AND f.origin = $2::text
+
+-- name: foreign_parent_by_job
+-- The newest replayed letter of a job. A purged letter counts as replayed. $1 queue $2 job ID
+SELECT f.seq, f.replays FROM {schema}.foreign_letter f
+WHERE f.job_id = $2::text AND f.queue = $1::text
+  AND coalesce((SELECT s.fence FROM {schema}.delivery_state s WHERE s.seq = f.seq), 1) > 0
+ORDER BY f.seq DESC LIMIT 1
+
+-- name: foreign_parent_by_body
+-- The newest replayed letter with this body that has no child yet. The bound on seq skips the letters of the current
+-- import, which may all have the same body.
+-- $1 queue $2 body hash
+SELECT f.seq, f.replays FROM {schema}.foreign_letter f
+WHERE f.body_hash = $2::text AND f.queue = $1::text AND f.seq <= (SELECT max(seq) FROM {schema}.redrive_item)
+  AND (SELECT count(*) FROM {schema}.redrive_item i WHERE i.seq = f.seq AND i.state IN ('under_way', 'delivered')) > 0
+  AND (SELECT count(*) FROM {schema}.foreign_letter c WHERE c.parent = f.seq) = 0
+ORDER BY f.seq DESC LIMIT 1
+
+-- name: foreign_find (postgres)
+-- The imported letters among these deliveries: seq and the fields of foreign_letters.ForeignLetter. $1 seqs
+SELECT seq, origin, expires_at, replays FROM {schema}.foreign_letter WHERE seq = ANY ($1::text::bigint[])
+
+-- name: foreign_find (sqlite)
+SELECT seq, origin, expires_at, replays FROM foreign_letter WHERE seq IN (SELECT value FROM json_each(?1))
+
+-- name: foreign_forget (postgres)
+-- $1 seqs of deleted tombstones
+DELETE FROM {schema}.foreign_letter WHERE seq = ANY ($1::text::bigint[])
+
+-- name: foreign_forget (sqlite)
+DELETE FROM foreign_letter WHERE seq IN (SELECT value FROM json_each(?1))
+
+-- name: foreign_watched
+-- Count a replay's imported messages that are published and have no result yet. $1 redrive $2 released since
+SELECT count(*) FROM {schema}.redrive_item i
+WHERE EXISTS (SELECT 1 FROM {schema}.foreign_queue)
+  AND i.redrive = $1::bigint AND i.state = 'under_way' AND i.at >= $2::bigint
+  AND (SELECT s.disposition FROM {schema}.foreign_letter f CROSS JOIN {schema}.delivery_state s
+       WHERE f.seq = i.seq AND s.seq = i.seq) IN (2, 3)
+
+-- name: foreign_settled
+-- Published messages that have a result: the dead letter, release time and the reason of the new failure. The reason is
+-- null if the dead-letter queue was read to its end after the watch period without finding the message.
+-- $1 redrive $2 limit
+SELECT dead_letter, at, reason FROM (
+  SELECT i.dead_letter, i.at,
+         (SELECT min(c.reason) FROM {schema}.foreign_letter c WHERE c.parent = i.seq) AS reason,
+         (SELECT max(a.ended_at) FROM {schema}.attempt a WHERE a.seq = i.seq) AS published_at,
+         (SELECT q.drained_at - q.watch_us FROM {schema}.foreign_letter f CROSS JOIN {schema}.foreign_queue q
+          WHERE f.seq = i.seq AND q.queue = f.queue) AS watched_until
+  FROM {schema}.redrive_item i
+  WHERE EXISTS (SELECT 1 FROM {schema}.foreign_queue) AND i.redrive = $1::bigint AND i.state = 'under_way'
+    AND (SELECT g.redrive_item FROM {schema}.delivery_state s CROSS JOIN {schema}.generation g
+         WHERE s.seq = i.seq AND s.disposition IN (2, 3) AND g.seq = i.seq AND g.generation = s.generation) = i.redrive
+) published
+WHERE reason IS NOT NULL OR published_at <= watched_until
+ORDER BY dead_letter LIMIT $2::bigint

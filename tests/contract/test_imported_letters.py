@@ -1,0 +1,216 @@
+"""Imported dead letters on each ledger: identity, eligibility, lineage and the watch. The test moves the clock."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.contract.reads_support import LEDGERS, OK, REFUSED, START, Desk, opened, place
+
+from redrive import Redrive
+from redrive.bridge.broker import Received
+from redrive.bridge.letters import formats
+from redrive.bridge.letters.source import Source
+from redrive.bridge.letters.store import store
+from redrive.bridge.message import Message
+from redrive.bridge.settings import parse_queues
+from redrive.domain.gates import Rate
+from redrive.domain.outcome import Outcome
+from redrive.domain.release import Progress, may_go
+from redrive.domain.units import DAY, MINUTE, SECOND
+from redrive.errors import Conflict
+from redrive.ledger.integrity.verify import verify
+from redrive.ledger.maintenance.purge import purge
+from redrive.ledger.queries.criteria import DeadFilter
+from redrive.ledger.statements import sql
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.retention import RetentionRules
+from redrive.recovery.plans import Pacing
+from redrive.recovery.preview import Selection
+
+TABLE = {"kind": "rabbitmq", "url": "amqp://127.0.0.1", "dead": "dlq"}
+SOURCE = Source.of(parse_queues({"orders": TABLE, "bills": TABLE, "other": {**TABLE, "dead": "own"}}), "orders")
+ORDERS = Selection(DeadFilter(destination="orders"))
+
+
+def message(body: object = "x", *, origin: str = "orders", redelivered: bool = False, **headers: Any) -> Received:
+    named = {"x-first-death-reason": "rejected"} | {name.replace("_", "-"): value for name, value in headers.items()}
+    return Received(Message(str(body).encode(), named, origin={"queue": origin}), "id", redelivered)
+
+
+class Imports:
+    """A ledger on which the test plays the importer and the worker."""
+
+    def __init__(self, desk: Desk, app: Redrive) -> None:
+        self.desk, self.app = desk, app
+        desk.change("UPDATE @worker SET routes = ?", '[["queue.orders",1],["queue.bills",1]]')
+        self.register("orders")
+        self.register("bills")
+
+    def register(self, name: str, *, idempotent: bool = True, watch: int = MINUTE) -> None:
+        row = (name, SOURCE.key, name, int(idempotent), watch, 0)
+        self.desk.ledger.transact_sync(lambda tx, now: tx.run(sql("foreign_queue_save"), (*row, now)))
+
+    def store(self, *batch: Received, kind: str = "rabbitmq") -> Counter[str]:
+        ledger, letters = self.desk.ledger, [formats.read(kind, one) for one in batch]
+        return +ledger.transact_sync(lambda tx, now: store(tx, now, ledger, SOURCE, letters, "ops"))
+
+    def drained(self) -> None:
+        self.desk.ledger.transact_sync(lambda tx, now: tx.run(sql("foreign_queue_drained"), ("orders", now)))
+
+    def start(self, canary: int = 2, rate: str = "1000/s") -> str:
+        pacing = Pacing(Rate.parse(rate), canary)
+        return self.app.plans.create(ORDERS, reason="fixed", pacing=pacing, start=True, attended=True).id
+
+    def advance(self, replay: str, outcome: Outcome = OK) -> RedriveView:
+        """Release what the replay allows, publish it, and let the replay see the results."""
+        self.desk.pass_time(SECOND)
+        self.app.releases.step(replay)
+        for lease in self.desk.reserve(100, routes=(("queue.orders", 1),)):
+            self.desk.end(lease, outcome)
+        self.app.releases.step(replay)
+        return self.app.plans.show(replay)
+
+    def newest(self) -> str:
+        return self.app.operations.dead().items[0].delivery
+
+
+@pytest.fixture(params=LEDGERS)
+def imports(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Imports]:
+    with opened(place(request, tmp_path)) as desk, Redrive(desk.url, environment="test", clock=desk.clock) as app:
+        yield Imports(desk, app)
+        report = verify(desk.ledger)
+        assert report.ok, report.problems
+
+
+def test_imported_letters_are_in_doubt_unless_the_consumer_is_idempotent(imports: Imports) -> None:
+    app = imports.app
+    imports.register("orders", idempotent=False)
+    imports.store(message(task="shop.charge", id="1"), message(x_first_death_reason="maxlen"))
+    letters = app.operations.dead(DeadFilter(ambiguous=True, cause="imported")).items
+    assert [(one.scope, one.category, one.effect) for one in letters] == [
+        (None, "queue_overflow", "in_doubt"),
+        ("shop.charge", "consumer_rejected", "in_doubt"),
+    ]
+    assert app.plans.look(ORDERS).left_out == {"in_doubt": 2}
+    assert app.plans.look(Selection(DeadFilter(scope="shop.charge"), doubts_settled=True)).selected == 1
+    imports.register("orders")
+    assert app.plans.look(ORDERS).selected == 2
+    assert imports.desk.ask("SELECT actor, action FROM @audit") == [("ops", "queue.imported")]
+    with pytest.raises(Conflict, match="imported"):
+        app.letters.correct(imports.newest(), {}, reason="typo", doubts_settled=True)
+
+
+def test_identical_messages_are_all_kept_and_only_redeliveries_are_possible_copies(imports: Imports) -> None:
+    again = message(redelivered=True, x_delivery_count=3)
+    assert imports.store(again, again) == {"imported": 2}
+    assert imports.store(message()) == {"imported": 1}
+    assert imports.store(message(redelivered=True, x_delivery_count=4)) == {"imported": 1, "possible_copies": 1}
+    preview = imports.app.plans.look(ORDERS)
+    assert (preview.selected, preview.left_out) == (3, {"possible_copy": 1})
+    assert imports.app.plans.look(Selection(DeadFilter(category="possible_copy"))).selected == 1
+
+
+def test_a_message_with_an_id_is_stored_once(imports: Imports) -> None:
+    assert imports.store(message(), message(), kind="sqs") == {"imported": 1, "already_imported": 1}
+    assert imports.store(message(), kind="sqs") == {"already_imported": 1}
+
+
+def test_plans_leave_out_expired_tasks_and_unconfigured_origins(imports: Imports) -> None:
+    imports.store(
+        message(task="t", id="1", expires="2020-01-01T00:00:00+00:00"),
+        message(task="t\x00" * 500, id="2", expires="9999-12-31T00:00:00"),
+        message(task=b"\xff", id=3, expires="never", redrive_id="junk", x_first_death_reason=[]),
+        message(origin="bills"),
+        message(origin="other"),
+    )
+    preview = imports.app.plans.look(ORDERS)
+    assert (preview.selected, preview.left_out) == (2, {"task_expired": 1, "unknown_origin": 1})
+    assert imports.app.plans.look(Selection(DeadFilter(destination="bills"))).selected == 1
+
+
+def test_the_canary_waits_for_the_watch_and_then_for_an_empty_dead_letter_queue(imports: Imports) -> None:
+    imports.store(*map(message, range(5)))
+    replay = imports.start()
+    assert imports.advance(replay).released == 2
+    imports.drained()
+    imports.desk.pass_time(2 * MINUTE)
+    view = imports.advance(replay)
+    assert (view.released, view.delivered) == (2, 0)
+    imports.drained()
+    view = imports.advance(replay)
+    assert (view.released, view.delivered) == (5, 2)
+    imports.desk.pass_time(MINUTE)
+    imports.drained()
+    assert imports.advance(replay).state == "done"
+    assert {item.why for item in imports.app.plans.items(replay)[0]} == {"not_seen_again"}
+
+
+def test_watched_messages_do_not_use_up_the_limit_on_unfinished_deliveries() -> None:
+    progress = Progress(selected=1000, released=620, skipped=0, delivered=20, failed=0)
+    assert [may_go(progress, progress, 20, Rate.parse("10/s"), 0, watched) for watched in (0, 600)] == [0, 10]
+
+
+def test_one_early_failure_among_many_watched_messages_does_not_halt(imports: Imports) -> None:
+    imports.store(*map(message, range(45)))
+    replay = imports.start(canary=1, rate="40/s")
+    imports.advance(replay)
+    imports.desk.pass_time(MINUTE)
+    imports.drained()
+    while imports.advance(replay).released < 25:
+        assert imports.desk.now < START + 2 * MINUTE
+    imports.store(message(10))
+    imports.app.releases.step(replay)
+    view = imports.app.plans.show(replay)
+    assert view.progress.to_go
+    assert (view.state, view.delivered, view.failed) == ("releasing", 1, 1)
+
+
+@pytest.mark.parametrize("link", ["redrive-id", "task", "body"])
+def test_a_message_that_keeps_failing_reaches_the_replay_cap(imports: Imports, link: str) -> None:
+    imports.store(message(task="t", id="1") if link == "task" else message())
+    for number in range(3):
+        sent_as, replay = imports.newest(), imports.start()
+        imports.advance(replay)
+        returned = {"redrive-id": message(number, redrive_id=sent_as), "task": message(number, task="t", id="1")}
+        assert imports.store(returned.get(link, message())) == {"imported": 1, "failed_again": 1}
+        assert imports.advance(replay).failed == 1
+        assert any(sent_as in entry.text for entry in imports.app.operations.timeline(imports.newest()))
+    assert imports.app.plans.look(ORDERS).left_out == {"generations_spent": 1}
+
+
+def test_a_failed_canary_halts_the_replay_and_restarting_our_workers_is_no_fix(imports: Imports) -> None:
+    imports.store(*map(message, range(5)))
+    replay = imports.start()
+    imports.advance(replay)
+    assert imports.store(message(0), message(1), message(4)) == {"imported": 3, "failed_again": 2}
+    view = imports.advance(replay)
+    assert (view.state, view.released, view.failed) == ("halted", 2, 2)
+    imports.desk.register("w2", '[["queue.orders",1]]')
+    preview = imports.app.plans.look(ORDERS)
+    assert [one.name for one in preview.evidence] == ["origin_depth"]
+    assert (preview.returning, preview.without_change(restart_counts=True)) == (2, ["orders"])
+
+
+def test_a_message_that_cannot_be_published_fails_at_once_and_stays_in_doubt(imports: Imports) -> None:
+    imports.store(message())
+    assert imports.advance(imports.start(), REFUSED).failed == 1
+    imports.register("orders", idempotent=False)
+    assert imports.app.plans.look(ORDERS).left_out == {"in_doubt": 1}
+
+
+def test_lineage_lasts_as_long_as_the_tombstone(imports: Imports) -> None:
+    desk, rules = imports.desk, RetentionRules.parse({"delivered": "30d", "identity": "60d"})
+    imports.store(message())
+    sent_as = imports.newest()
+    imports.advance(imports.start())
+    desk.pass_time(31 * DAY)
+    purge(desk.ledger, rules)
+    assert desk.ask("SELECT count(*) FROM @delivery") == [(0,)]
+    assert imports.store(message(redrive_id=sent_as))["failed_again"] == 1
+    desk.pass_time(61 * DAY)
+    purge(desk.ledger, rules)
+    assert desk.ask("SELECT replays FROM @foreign_letter") == [(1,)]
