@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.adapters.failures import INVALID
 from redrive.bridge.broker import Outgoing
+from redrive.bridge.letters.source import Source, is_importable
 from redrive.bridge.limits import check_message
 from redrive.bridge.message import decode
 from redrive.bridge.settings import QueueSettings
@@ -40,9 +41,10 @@ class Outbox:
 
     envelope_versions = frozenset({CURRENT})
 
-    def __init__(self, settings: QueueSettings) -> None:
+    def __init__(self, settings: QueueSettings, outboxes: Mapping[str, Outbox]) -> None:
         self.name = settings.handler
         self._settings = settings
+        self._outboxes = outboxes
         self._broker = open_broker(settings)
         self._waiting: list[_Attempt] = []
         self._senders: set[asyncio.Task[None]] = set()
@@ -59,6 +61,8 @@ class Outbox:
             _log.error("%s: %s", delivery_id, error)
             return INVALID if isinstance(error, InvalidInput) else Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
         if message.origin is not None and message.origin.get("queue") != self._settings.queue:
+            if (sibling := self._outbox_of(message.origin.get("queue", ""))) is not self:
+                return await sibling.execute(lease, guard)  # its queue was configured after the import
             _log.error("%s: not published, because it did not come from queue %s", delivery_id, self._settings.queue)
             return Outcome(OutcomeKind.PERMANENT, Category.POLICY)
         if guard.on_unknown is OnUnknown.CONFIRM:
@@ -70,6 +74,13 @@ class Outbox:
         outcome: asyncio.Future[Outcome | None] = asyncio.get_running_loop().create_future()
         self._waiting.append(_Attempt(Outgoing(message, delivery_id, lease.generation), guard, outcome))
         return await outcome
+
+    def _outbox_of(self, origin: str) -> Outbox:
+        """Return the outbox of ``origin`` if it shares this queue's dead-letter queue, otherwise this outbox."""
+        if not is_importable(self._settings):
+            return self
+        queues = {outbox._settings.name: outbox._settings for outbox in self._outboxes.values()}
+        return self._outboxes[Source.of(queues, self._settings.name).owner(origin).handler]
 
     async def _send_waiting(self) -> None:
         if self._settings.kind == "sqs":
@@ -109,7 +120,9 @@ def _start(attempt: _Attempt) -> bool:
 @contextlib.asynccontextmanager
 async def open_outboxes(queues: Iterable[QueueSettings]) -> AsyncIterator[dict[str, Outbox]]:
     """Create a worker's queue handlers, by handler name. Raises :class:`ConfigError` for an unusable queue."""
-    outboxes = {settings.handler: Outbox(settings) for settings in queues}
+    outboxes: dict[str, Outbox] = {}
+    for settings in queues:
+        outboxes[settings.handler] = Outbox(settings, outboxes)
     try:
         yield outboxes
     finally:
