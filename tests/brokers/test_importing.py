@@ -98,6 +98,7 @@ def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(
     ok("verify")
 
 
+@pytest.mark.promise("import-replay-watched")
 def test_a_broken_consumer_receives_only_the_canary_and_siblings_nothing(rabbit: Rabbit, app: Redrive) -> None:
     rabbit.fail([b"%d" % number for number in range(60)])
     configure(orders=rabbit.table(idempotent=True))
@@ -133,6 +134,7 @@ def test_a_letter_from_an_unconfigured_queue_can_be_replayed_once_it_is_added(ra
 
 
 @pytest.mark.parametrize(("count", "kills"), [(800, 3), pytest.param(10_000, 20, marks=pytest.mark.full)])
+@pytest.mark.promise("import-loses-nothing")
 def test_importing_under_sigkills_loses_nothing(rabbit: Rabbit, app: Redrive, count: int, kills: int) -> None:
     bodies = [b"%d" % number for number in range(count)]
     for body in bodies:

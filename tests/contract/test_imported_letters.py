@@ -132,6 +132,7 @@ def test_plans_leave_out_expired_tasks_and_unconfigured_origins(imports: Imports
     assert imports.app.plans.look(Selection(DeadFilter(destination="bills"))).selected == 1
 
 
+@pytest.mark.promise("import-replay-watched")
 def test_the_canary_waits_for_the_watch_and_then_for_an_empty_dead_letter_queue(imports: Imports) -> None:
     imports.store(*map(message, range(5)))
     replay = imports.start()
@@ -170,6 +171,7 @@ def test_one_early_failure_among_many_watched_messages_does_not_halt(imports: Im
 
 
 @pytest.mark.parametrize("link", ["redrive-id", "task", "body"])
+@pytest.mark.promise("import-replay-cap")
 def test_a_message_that_keeps_failing_reaches_the_replay_cap(imports: Imports, link: str) -> None:
     imports.store(message(task="t", id="1") if link == "task" else message())
     for number in range(3):

@@ -114,11 +114,17 @@ class Category(enum.StrEnum):
     """The delivery reached its maximum age while waiting for an attempt."""
     # Why an imported message was in a broker's dead-letter queue. Its consumer may have processed it.
     CONSUMER_REJECTED = "consumer_rejected"
+    """A RabbitMQ consumer rejected the imported message."""
     DELIVERY_LIMIT = "delivery_limit"
+    """The imported message reached SQS's ``maxReceiveCount`` or a quorum queue's delivery limit."""
     MESSAGE_EXPIRED = "message_expired"
+    """The imported message reached its RabbitMQ time to live."""
     QUEUE_OVERFLOW = "queue_overflow"
+    """The imported message was dead-lettered because its RabbitMQ queue was full."""
     JOB_FAILED = "job_failed"
+    """The imported BullMQ job failed."""
     UNSPECIFIED = "unspecified"
+    """The broker gave no reason for dead-lettering the imported message."""
     POSSIBLE_COPY = "possible_copy"
     """After an interrupted import, the broker redelivered a message that is identical to one already stored."""
 
