@@ -21,6 +21,7 @@ from redrive.worker.settings import WorkerSettings
 
 if TYPE_CHECKING:
     from redrive.auth.tokens import Tokens
+    from redrive.bridge.health import QueueStatus
     from redrive.bridge.settings import QueueSettings
     from redrive.cleanup.policy import RetentionPolicy
     from redrive.cleanup.sweeps import Sweeps
@@ -192,7 +193,15 @@ class Redrive(QueueRegistry):
         """
         from redrive.insight.metrics import exposition
 
-        return exposition(self.ledger, dict if self._cleaning is None else self.sweeps.backlogs)
+        return exposition(self.ledger, dict if self._cleaning is None else self.sweeps.backlogs, self.queue_status)
+
+    def queue_status(self) -> list[QueueStatus]:
+        """Return the depth and state of each configured queue. Blocks while querying the brokers."""
+        if not self.queues:
+            return []
+        from redrive.bridge.health import statuses
+
+        return statuses(self.ledger, self.queues.values())
 
     @property
     def tokens(self) -> Tokens:

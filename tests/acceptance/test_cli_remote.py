@@ -40,6 +40,7 @@ AT_THE_LEDGER: Final = {
     "audit checkpoint": (),
     "token create": ("--role", "viewer"),
     "token list": (),
+    "queue setup": ("orders",),
     "token revoke": ("tok_x",),
     "retention install": (),
     "retention suggest": ("note",),

@@ -108,7 +108,14 @@ Version = Annotated[
 ]
 
 _SECTIONS: Final = {
-    "Set up": {"init": "setup", "migrate": "setup", "check": "setup", "config": "setup", "version": "setup"},
+    "Set up": {
+        "init": "setup",
+        "migrate": "setup",
+        "check": "setup",
+        "config": "setup",
+        "queue": "queue",
+        "version": "setup",
+    },
     "Run workers": {"up": "worker", "worker": "worker", "relay": "worker"},
     "Send webhooks and run jobs": {
         "publish": "enqueue",

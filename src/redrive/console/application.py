@@ -26,6 +26,7 @@ from redrive.console.pages import (
     home,
     pauses,
     plan,
+    queues,
     redrive,
     redrives,
     settings,
@@ -71,6 +72,7 @@ PAGES: Final[Mapping[str, Page]] = {
     "/redrives/{id}": redrive.show,
     "/sweeps": sweeps.listed,
     "/sweeps/{id}": sweeps.show,
+    "/queues": queues.listed,
     "/workers": workers.listed,
 }
 ACTIONS: Final[Mapping[str, Action]] = {

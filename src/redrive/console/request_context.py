@@ -285,6 +285,7 @@ class Visit(Asked):
             looks_at=self.tenant,
             pauses=pauses,
             going_out=going_out,
+            has_queues=bool(self.app.queues),
             state=" ".join([state, *signs]),
             **facts,
         )

@@ -11,7 +11,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Final
+from typing import Final, Protocol
 
 from redrive import __version__
 from redrive.domain.metrics import ATTEMPT_S, COMPLETION_S, SUM, Counted, SweepBacklog, bucket_names
@@ -29,7 +29,26 @@ _ESCAPES: Final = str.maketrans({"\\": r"\\", "\n": r"\n", '"': r"\""})
 _NO_LABELS: Final[Labels] = {}
 
 
-def exposition(ledger: Ledger, backlogs: Callable[[], Mapping[str, SweepBacklog | None]] = dict) -> str:
+class QueueGauges(Protocol):
+    """The exported part of :class:`redrive.bridge.health.QueueStatus`."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def is_up(self) -> bool: ...
+    @property
+    def messages(self) -> int | None: ...
+    @property
+    def dead_messages(self) -> int | None: ...
+    @property
+    def state(self) -> str: ...
+
+
+def exposition(
+    ledger: Ledger,
+    backlogs: Callable[[], Mapping[str, SweepBacklog | None]] = dict,
+    queues: Callable[[], Sequence[QueueGauges]] = tuple,
+) -> str:
     """Render all metrics. Blocks for a few ledger queries, whose cost does not grow with the ledger."""
     begun = time.perf_counter()
     found, totals = ledger.read_sync(lambda tx: (gauges.read(tx, ledger.estimate()), counters.totals(tx)))
@@ -39,6 +58,7 @@ def exposition(ledger: Ledger, backlogs: Callable[[], Mapping[str, SweepBacklog 
     _releases(page, found)
     _counted(page, found, totals)
     _sweeps(page, backlogs())
+    _queues(page, queues())
     page.gauge("redrive_scrape_duration_seconds", "Time taken to collect these metrics", time.perf_counter() - begun)
     return page.text()
 
@@ -176,6 +196,31 @@ def _sweeps(page: _Page, backlogs: Mapping[str, SweepBacklog | None]) -> None:
         "redrive_sweep_last_complete_timestamp_seconds",
         "When the policy's last complete sweep ended, or 0 if there is none",
         [(labels, (backlog.completed_at or 0) / 1e6) for labels, backlog in known],
+    )
+
+
+def _queues(page: _Page, queues: Sequence[QueueGauges]) -> None:
+    if not queues:
+        return
+    page.gauge(
+        "redrive_queue_up",
+        "Whether the broker responded and has the queue and its dead-letter queue",
+        [({"queue": one.name}, int(one.is_up)) for one in queues],
+    )
+    page.gauge(
+        "redrive_queue_messages",
+        "Messages waiting in the broker",
+        [({"queue": one.name}, one.messages) for one in queues if one.messages is not None],
+    )
+    page.gauge(
+        "redrive_queue_dead_messages",
+        "Messages in the broker's dead-letter queue",
+        [({"queue": one.name}, one.dead_messages) for one in queues if one.dead_messages is not None],
+    )
+    page.gauge(
+        "redrive_queue_backpressure",
+        "Whether consuming has stopped because the handler is paused or has reached max_backlog",
+        [({"queue": one.name}, int(one.state in ("paused", "backlog"))) for one in queues if one.is_up],
     )
 
 

@@ -34,6 +34,7 @@ from redrive.queues.url import DATABASE
 from redrive.runtime import isolation as alone
 from redrive.runtime.backlog import Rest as Rest  # re-exported for compatibility with 0.3.0
 from redrive.runtime.backlog import kept_back, rest
+from redrive.runtime.consuming import Consumers
 from redrive.runtime.gc_tuning import collected_less_often
 from redrive.runtime.periodic import background_jobs, check_schedules, schedules_retention
 from redrive.runtime.supervisor import LEAVE_S, end_within
@@ -223,6 +224,8 @@ async def work(
         handlers: dict[str, Handler] = {**app.job_handlers, **outboxes}
         handlers[WebhookHandler.name] = _webhook_handler(app, catalog, sender, disabling)
         scheduler = scheduler_of(app, lambda: worker.number) if solo is None and app.known_schedules else None
+        more = None if scheduler is None else partial(to_daemon_thread, scheduler.look)
+        consumers = Consumers(app, app.queues.values() if solo is None else (), more, bounded=burst or until_idle)
         worker = Worker(
             ledger,
             mechanism,
@@ -237,7 +240,7 @@ async def work(
             solo=solo is not None,
             on_solo=on_solo if children is None else children.wanted,
             held_s=max((job.timeout_s or UNBOUNDED_S for job in app.job_handlers.values()), default=0.0),
-            more=None if scheduler is None else partial(to_daemon_thread, scheduler.look),
+            more=consumers.more,
             account=lambda lease: (
                 catalog.account(lease.destination) if has_registered_destinations(lease.handler) else lease.destination
             ),
@@ -255,7 +258,8 @@ async def work(
             if solo is not None:
                 _notify_parent(solo, alone.READY)
             bound_s = linger_s if burst or solo is not None else None
-            await worker.run(maintenance, until_idle=until_idle, linger_s=bound_s)
+            async with consumers.running(stop):
+                await worker.run(maintenance, until_idle=until_idle, linger_s=bound_s)
             if worker.burst.spent and children is not None:
                 # The children's attempts are part of the burst run, so wait for them without a timeout.
                 joined = asyncio.ensure_future(to_daemon_thread(children.join))

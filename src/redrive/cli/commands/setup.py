@@ -131,16 +131,21 @@ def _note_held(session: Session, held: Sequence[Migration]) -> None:
 
 
 def check(session: Session) -> int | None:
-    """Check the ledger's connection, schema, settings, clock and privileges.
+    """Check the ledger's connection, schema, settings, clock and privileges, and the configured queues.
 
     Suggests a fix for each problem and changes nothing. Exits with 1 if a check fails.
     """
     from redrive.ledger import opening
 
-    app = session.app()
+    consumes = any(queue.consume for queue in (session.settings.queues or {}).values())
+    app = session.app(handlers=consumes)
     found = [*opening.look(app.url, app.environment), retention(app.retention), _authorities()]
     if app.mechanism != DATABASE:
         found.append(asyncio.run(broker.check(app.mechanism, app.environment)))
+    if app.queues:
+        from redrive.bridge import health
+
+        found += health.check(app.queues.values(), app.job_handlers if session.settings.app else None)
     well = all(one.state != "failed" for one in found)
     if not session.out.is_table:
         session.out.document({"ok": well, "checks": [one._asdict() for one in found]})

@@ -38,7 +38,7 @@ def register(app: typer.Typer) -> None:
 
 
 def status(session: Session, due: Due = False, fail: Fail = False) -> int | None:
-    """Show overall health, delivery counts and workers.
+    """Show overall health, delivery counts, queues and workers.
 
     The first line names the most serious problem and suggests a next step.
 
@@ -56,15 +56,21 @@ def status(session: Session, due: Due = False, fail: Fail = False) -> int | None
     closed = session.insight.closed(view.closed, view.now_at)
     explained = explain_status(view, session.operations.destination_names(), closed)
     healthy = explained.startswith(_HEALTHY) and not view.dead_letters_open.count
+    queues = session.app().queue_status() if session.far is None else []
+    troubled = next((queue for queue in queues if queue.problem), None)
+    if troubled is not None and healthy:
+        explained, healthy = f"queue {troubled.summary}", False
     exit_status = 5 if fail and not healthy else 0
     if not session.out.is_table:
         rules = session.app().retention
         shown = {"rules": None if rules is None else rules.as_dict(), **kept.as_dict()}
-        session.out.document({**view.as_dict(), "retention": shown, "explanation": explained})
+        listed = {"queues": [queue.as_dict() for queue in queues]} if queues else {}
+        session.out.document({**view.as_dict(), "retention": shown, **listed, "explanation": explained})
         return exit_status
     out = session.out
     out.line(explained, style="bold")
-    out.facts([*_facts(session, view, closed), *_retention(session, view, kept)])
+    facts = [*_facts(session, view, closed), *_retention(session, view, kept)]
+    out.facts([*facts, *(("queue", queue.summary) for queue in queues)])
     if view.workers:
         rows = [
             (

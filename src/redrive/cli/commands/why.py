@@ -22,7 +22,8 @@ if TYPE_CHECKING:
 
 _SHOWN = 20
 Target = Annotated[
-    str | None, typer.Argument(help="Delivery ID, destination or tenant (default: all deliveries)", metavar="TARGET")
+    str | None,
+    typer.Argument(help="Delivery ID, destination, queue or tenant (default: all deliveries)", metavar="TARGET"),
 ]
 Window = Annotated[
     str, typer.Option("--window", help="Period that the statistics cover, from 1m to 6h", metavar="TIME")
@@ -76,9 +77,15 @@ def why(
 
     Example: redrive why --destination orders
     """
-    because = session.insight.why(
-        target, destination=destination, tenant=tenant, handler=handler, credential=credential
-    )
+    if session.far is None and session.app().queues and tenant is None and credential is None:
+        from redrive.bridge.why import why_with_queues
+
+        app = session.app()
+        because = why_with_queues(app.ledger, app.queues, target, destination=destination, handler=handler)
+    else:
+        because = session.insight.why(
+            target, destination=destination, tenant=tenant, handler=handler, credential=credential
+        )
     if not session.out.is_table:
         session.out.document(_document(because))
         return 0

@@ -1,0 +1,147 @@
+"""Moves messages from a broker into the ledger: receive a batch, commit it, and only then acknowledge it."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from typing import Final
+
+from redrive import tracing
+from redrive.bridge.backpressure import backpressure
+from redrive.bridge.broker import Broker, Received
+from redrive.bridge.settings import QueueSettings
+from redrive.domain.delivery import Decided, NewDelivery
+from redrive.domain.identity import to_text
+from redrive.domain.ports import Handler
+from redrive.errors import InvalidInput
+from redrive.ledger.base import Accept, Ledger
+from redrive.ledger.limits.admission import ENGINES_PATH
+from redrive.worker.failures import Failures
+from redrive.worker.registration import unless
+
+_BATCH: Final = 500
+"""Maximum number of messages per transaction."""
+_SQS_BATCH: Final = 100
+"""The same on SQS, which returns ten messages per request while the visibility timeout of the first ones runs."""
+_RECHECK_S: Final = 0.25
+"""Seconds between checks of whether backpressure has ended."""
+_DISCONNECT_S: Final = 5.0
+"""Seconds of backpressure after which prefetched messages are returned to the broker."""
+_log = logging.getLogger("redrive.worker")
+
+
+class Consumer:
+    """Enqueues the messages of one queue as jobs of ``handler``.
+
+    Args:
+        prepare: Builds a message's delivery, or raises :class:`InvalidInput` for a poison message.
+        stopping: Ends :meth:`run` once the batch in progress is acknowledged.
+        wait_s: Seconds that one receive waits for a message.
+    """
+
+    def __init__(
+        self,
+        queue: QueueSettings,
+        broker: Broker,
+        ledger: Ledger,
+        handler: Handler,
+        *,
+        prepare: Callable[[Received], NewDelivery],
+        stopping: asyncio.Event,
+        wait_s: float,
+        random: Callable[[], float],
+    ) -> None:
+        self._queue = queue
+        self._broker = broker
+        self._ledger = ledger
+        self._handler = handler
+        self._prepare = prepare
+        self._stopping = stopping
+        self._wait_s = wait_s
+        self._failures = Failures(f"consuming queue {queue.name}", random)
+        self._uncommitted: list[tuple[Received, NewDelivery]] = []
+        """Kept across ledger failures. Returning them would use up the broker's delivery limit."""
+        self._unblocked_at = time.monotonic()
+        self.lock = asyncio.Lock()
+        """Must be held around :meth:`step`."""
+        self.found = False
+        """Set whenever messages are received or committed."""
+
+    async def run(self) -> None:
+        """Consume until stopped, then disconnect."""
+        try:
+            while not self._stopping.is_set():
+                async with self.lock:
+                    delay = await self.step()
+                if delay:
+                    await unless(self._stopping, asyncio.sleep(delay))
+        finally:
+            await self._broker.close()
+
+    async def step(self) -> float:
+        """Move at most one batch, and return the seconds to wait before the next. Failures are logged, not raised."""
+        try:
+            if not self._uncommitted:
+                if await self._is_blocked():
+                    return _RECHECK_S
+                await self._receive()
+            while self._uncommitted:
+                await self._commit()
+        except Exception as exc:
+            return self._failures.failed(exc)
+        self._failures.worked()
+        return 0.0
+
+    async def _is_blocked(self) -> bool:
+        handler, now = self._handler, self._ledger.estimate()
+        reason = await self._ledger.read(
+            lambda tx: backpressure(tx, now, handler.name, handler.envelope_versions, self._queue.max_backlog)
+        )
+        if reason is None:
+            self._unblocked_at = time.monotonic()
+        elif time.monotonic() > self._unblocked_at + _DISCONNECT_S:
+            await self._broker.close()
+        return reason is not None or self._stopping.is_set()
+
+    async def _receive(self) -> None:
+        limit = min(_SQS_BATCH if self._queue.kind == "sqs" else _BATCH, self._queue.max_backlog)
+        poison = []
+        for received in await unless(self._stopping, self._broker.receive(limit, self._wait_s)) or ():
+            self.found = True
+            try:
+                self._uncommitted.append((received, self._prepare(received)))
+            except InvalidInput as error:
+                poison.append((received, error.message))
+        await self._reject(poison)
+
+    async def _commit(self) -> None:
+        """Enqueue and acknowledge the batch. A key conflict rolls it back, leaving the other messages uncommitted."""
+        batch, begun = self._uncommitted, time.time_ns()
+        # Queue depth limits do not apply on this path, because one full tenant would block the whole queue.
+        order = Accept(ENGINES_PATH, f"queue:{self._queue.name}", [delivery for _, delivery in batch])
+        results = await self._ledger.take_async(order, {})
+        self.found = True
+        conflicts, others = [], []
+        for (received, delivery), result in zip(batch, results, strict=True):
+            if result.decided is Decided.CONFLICT:
+                reason = f"{to_text('dlv', delivery.delivery_id)} has the same key and a different payload"
+                conflicts.append((received, reason))
+            else:
+                others.append((received, delivery))
+        if conflicts:
+            self._uncommitted = others
+            await self._reject(conflicts)
+            return
+        self._uncommitted = []
+        await self._broker.ack([received for received, _ in batch])
+        if tracing.active is not None:
+            tracing.active.accepted([(self._handler.name, result) for result in results], begun)
+
+    async def _reject(self, poison: list[tuple[Received, str]]) -> None:
+        queue = self._queue
+        for received, reason in poison:
+            _log.warning("queue %s: moving a message (ID %r) to %s: %s", queue.name, received.id, queue.dead, reason)
+        if poison:
+            await self._broker.reject([received for received, _ in poison])

@@ -1,0 +1,71 @@
+"""Queue definitions and IAM policies for teams that provision brokers themselves. Nothing here contacts a broker."""
+
+from __future__ import annotations
+
+import shlex
+from typing import Any
+from urllib.parse import unquote, urlsplit
+
+from redrive.bridge.settings import QueueSettings
+from redrive.errors import InvalidInput
+
+
+def definitions(queue: QueueSettings) -> dict[str, Any]:
+    """Return the equivalent of ``Broker.setup``: RabbitMQ definitions, a CloudFormation template or Redis commands."""
+    if queue.kind == "rabbitmq":
+        return _rabbitmq(queue)
+    if queue.kind == "sqs":
+        return _cloudformation(queue)
+    create = shlex.join(["XGROUP", "CREATE", queue.queue, queue.group, "0", "MKSTREAM"])
+    return {"commands": [create] if queue.consume else []}
+
+
+def iam_policy(queue: QueueSettings) -> dict[str, Any]:
+    """Return the IAM policy for using an SQS queue as configured. It does not allow creating queues."""
+    if queue.kind != "sqs":
+        raise InvalidInput(f"IAM policies apply only to SQS, and {queue.name} is a {queue.kind} queue", param="iam")
+    url = urlsplit(queue.resolve_url())
+    account = url.path.strip("/").partition("/")[0] or "*"
+    host = (url.hostname or "").split(".")
+    region = queue.region or (host[1] if host[0] == "sqs" and "amazonaws" in host else "*")
+    partition = "aws-cn" if region.startswith("cn-") else "aws-us-gov" if region.startswith("us-gov-") else "aws"
+
+    def allow(name: str, *, send: bool, receive: bool) -> dict[str, Any]:
+        actions = ["sqs:GetQueueUrl", "sqs:GetQueueAttributes"]
+        actions += ["sqs:SendMessage"] if send else []
+        actions += ["sqs:ReceiveMessage", "sqs:DeleteMessage"] if receive else []
+        return {"Effect": "Allow", "Action": actions, "Resource": f"arn:{partition}:sqs:{region}:{account}:{name}"}
+
+    statements = [allow(queue.queue, send=True, receive=bool(queue.consume))]
+    if queue.dead:
+        statements.append(allow(queue.dead, send=bool(queue.consume), receive=True))
+    return {"Version": "2012-10-17", "Statement": statements}
+
+
+def _rabbitmq(queue: QueueSettings) -> dict[str, Any]:
+    vhost = unquote(urlsplit(queue.resolve_url()).path[1:]) or "/"
+    common = {"vhost": vhost, "durable": True, "auto_delete": False, "arguments": {}}
+    queues, exchanges, bindings = [], [], []
+    if queue.dead:
+        queues.append({"name": queue.dead, **common})
+    if queue.queue:
+        arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue.dead} if queue.dead else {}
+        queues.append({"name": queue.queue, **common, "arguments": arguments})
+    if queue.exchange:
+        exchanges.append({"name": queue.exchange, "type": "topic", "internal": False, **common})
+    if queue.exchange and queue.queue:
+        route = {"source": queue.exchange, "routing_key": queue.routing_key, "destination": queue.queue}
+        bindings.append({**route, "destination_type": "queue", "vhost": vhost, "arguments": {}})
+    return {"queues": queues, "exchanges": exchanges, "bindings": bindings}
+
+
+def _cloudformation(queue: QueueSettings) -> dict[str, Any]:
+    def resource(name: str, **properties: Any) -> dict[str, Any]:
+        fifo = {"FifoQueue": True} if queue.is_fifo else {}
+        return {"Type": "AWS::SQS::Queue", "Properties": {"QueueName": name, **fifo, **properties}}
+
+    if queue.dead is None:
+        return {"Resources": {"Queue": resource(queue.queue)}}
+    policy = {"deadLetterTargetArn": {"Fn::GetAtt": ["DeadLetterQueue", "Arn"]}, "maxReceiveCount": 5}
+    dead = resource(queue.dead, MessageRetentionPeriod=14 * 86_400)
+    return {"Resources": {"DeadLetterQueue": dead, "Queue": resource(queue.queue, RedrivePolicy=policy)}}

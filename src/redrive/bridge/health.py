@@ -1,0 +1,140 @@
+"""The state of configured queues, for ``check``, ``status``, ``why``, the console and the metrics."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Collection, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from typing import Final
+
+from redrive.bridge.adapters import open_broker
+from redrive.bridge.backpressure import backpressure
+from redrive.bridge.broker import BrokerError, Depth, QueueMissing
+from redrive.bridge.settings import QueueSettings
+from redrive.errors import RedriveError
+from redrive.ledger.base import Ledger
+from redrive.ledger.checks import Finding, failed, ok, warning
+from redrive.ledger.records import Record
+from redrive.ledger.stats import fleet
+from redrive.ledger.tx import Tx
+
+_STATUS_S: Final = 5.0
+"""Seconds that a status query waits for brokers. Prometheus abandons a scrape after 10."""
+
+
+@dataclass(frozen=True, slots=True)
+class QueueStatus(Record):
+    """The depth and most serious problem of one queue.
+
+    Attributes:
+        consume: The handler that runs the queue's messages, if any.
+        messages: Number of messages waiting in the broker, or None if unknown.
+        dead_messages: Number of messages in the broker's dead-letter queue, or None if unknown.
+        state: ``unavailable``, ``missing``, ``no_worker``, ``paused``, ``backlog``, ``dead_messages`` or ``ok``.
+        problem: A description of any state other than ``ok``.
+        advice: How to resolve the problem.
+    """
+
+    name: str
+    kind: str
+    consume: str | None
+    messages: int | None = None
+    dead_messages: int | None = None
+    state: str = "ok"
+    problem: str | None = None
+    advice: str | None = None
+
+    @property
+    def is_up(self) -> bool:
+        """Whether the broker responded and has the queue and its dead-letter queue."""
+        return self.state not in ("unavailable", "missing")
+
+    @property
+    def depth(self) -> str:
+        """The kind of broker and the known counts, as text."""
+        counts = {"waiting": self.messages, "dead-lettered": self.dead_messages}
+        return ", ".join([self.kind, *(f"{count:,} {word}" for word, count in counts.items() if count is not None)])
+
+    @property
+    def summary(self) -> str:
+        """The name, depth, problem and advice in one line."""
+        detail = "; ".join(filter(None, (self.problem, self.advice)))
+        return f"{self.name} ({self.depth})" + (f": {detail}" if detail else "")
+
+
+def statuses(ledger: Ledger, queues: Collection[QueueSettings]) -> list[QueueStatus]:
+    """Query the brokers and the ledger. Blocks. A broker failure is a state, not an exception."""
+    found, now = list(zip(queues, _probe_all(queues, _STATUS_S), strict=True)), ledger.estimate()
+    return ledger.read_sync(lambda tx: [_with_consumer(tx, now, queue, status) for queue, status in found])
+
+
+def check(queues: Collection[QueueSettings], handlers: Collection[str] | None) -> Iterator[Finding]:
+    """Check each queue's broker and settings. ``handlers`` is None if no application is configured."""
+    for queue, status in zip(queues, _probe_all(queues), strict=True):
+        name = f"queue {queue.name}"
+        yield ok(name, status.depth) if status.is_up else failed(name, status.problem, status.advice)
+        if queue.consume is None:
+            continue
+        if handlers is not None and queue.consume not in handlers:
+            advice = "register the handler or correct consume, unless another application consumes this queue"
+            yield warning(f"{name} handler", f"this application has no handler {queue.consume!r}", advice)
+        if queue.kind == "rabbitmq" and queue.key is None:
+            advice = "set key to a header or JSON field, or have every producer set a unique message_id"
+            yield warning(f"{name} key", "not set: a crash can duplicate messages that have no message_id", advice)
+
+
+def _probe_all(queues: Collection[QueueSettings], timeout_s: float = math.inf) -> list[QueueStatus]:
+    """Query the brokers concurrently, in threads because the caller may be running an event loop."""
+    with ThreadPoolExecutor(max(1, len(queues)), "redrive-queue-status") as threads:
+        return list(threads.map(lambda queue: _probe(queue, min(queue.timeout, timeout_s)), queues))
+
+
+def _probe(queue: QueueSettings, timeout_s: float) -> QueueStatus:
+    status = QueueStatus(queue.name, queue.kind, queue.consume)
+    try:
+        depth = asyncio.run(_depth(replace(queue, timeout=timeout_s)))
+    except RedriveError as error:
+        state = "missing" if isinstance(error, QueueMissing) else "unavailable"
+        advice = error.hint or f"check the broker and the settings in [queues.{queue.name}]"
+        return replace(status, state=state, problem=error.message.removeprefix(f"queue {queue.name}: "), advice=advice)
+    status = replace(status, messages=depth.ready, dead_messages=depth.dead)
+    # BullMQ keeps failed jobs after they are imported, so their number does not show a problem.
+    if depth.dead and queue.kind != "bullmq":
+        advice = f"run: redrive dead import {queue.name}"
+        if queue.kind == "redis-stream":
+            advice = "read them with XRANGE, and delete them with XDEL once they are resolved"
+        return replace(status, state="dead_messages", problem=f"{queue.dead!r} contains dead letters", advice=advice)
+    return status
+
+
+async def _depth(queue: QueueSettings) -> Depth:
+    broker = open_broker(queue)
+    try:
+        return await asyncio.wait_for(broker.depth(), queue.timeout)
+    except TimeoutError:
+        raise BrokerError(f"the broker did not respond within {queue.timeout:g} s") from None
+    finally:
+        await broker.close()
+
+
+def _with_consumer(tx: Tx, now: int, queue: QueueSettings, status: QueueStatus) -> QueueStatus:
+    """Add the reason that a queue is not being consumed, if there is one."""
+    handler = queue.consume
+    if handler is None or not status.is_up:
+        return status
+    routes = {route for worker in fleet.workers(tx, now) if not worker.stale for route in worker.routes}
+    versions = [version for name, version in routes if name == handler]
+    state: str | None = backpressure(tx, now, handler, versions, queue.max_backlog)
+    if state == "paused":
+        problem, advice = f"handler {handler} is paused", "end the pause with redrive resume"
+    elif state == "backlog":
+        problem = f"handler {handler} has reached max_backlog ({queue.max_backlog:,} waiting jobs)"
+        advice = "fix failing jobs, add workers or raise max_backlog"
+    elif status.messages and not versions:
+        state, problem = "no_worker", f"no running worker has handler {handler}"
+        advice = "run: redrive worker --app MODULE:ATTR"
+    else:
+        return status
+    return replace(status, state=state, problem=f"not consumed because {problem}", advice=advice)

@@ -1,0 +1,81 @@
+"""``queue``: create the configured queues on their brokers."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import Annotated
+
+import typer
+
+from redrive.bridge.adapters import open_broker
+from redrive.bridge.definitions import definitions, iam_policy
+from redrive.bridge.settings import QueueSettings
+from redrive.cli.command import command
+from redrive.cli.session import Session
+from redrive.errors import InvalidInput, NotFound
+
+group = typer.Typer(help="Set up queues on RabbitMQ, SQS and Redis.", no_args_is_help=True)
+Name = Annotated[str, typer.Argument(help="Name of the queue in the configuration", metavar="NAME")]
+Definitions = Annotated[
+    bool,
+    typer.Option(
+        "--definitions",
+        help="Print RabbitMQ definitions, a CloudFormation template or Redis commands, and create nothing",
+    ),
+]
+Iam = Annotated[bool, typer.Option("--iam", help="Print the IAM policy for an SQS queue, and create nothing")]
+
+
+def setup(session: Session, name: Name, show_definitions: Definitions = False, iam: Iam = False) -> int | None:
+    """Create a queue and its dead-letter queue on the broker.
+
+    Idempotent: only the missing parts are created.
+
+    Example: redrive queue setup orders
+    """
+    if show_definitions and iam:
+        raise InvalidInput("--definitions and --iam cannot be used together", param="iam")
+    queue, out = _find(session, name), session.out
+    if show_definitions or iam:
+        document = iam_policy(queue) if iam else definitions(queue)
+        if not out.is_table:
+            out.document(document)
+        elif "commands" not in document:
+            out.raw(json.dumps(document, indent=2))
+        elif document["commands"]:
+            out.raw("\n".join(document["commands"]))
+        else:
+            out.note(f"queue {name} needs no setup")
+        return 0
+    created = asyncio.run(_create(queue))
+    if not out.is_table:
+        out.document({"queue": name, "created": created})
+        return 0
+    for part in created:
+        out.line(f"created {part}")
+    if not created:
+        out.line(f"queue {name} has no missing parts; nothing was changed")
+    return 0
+
+
+def _find(session: Session, name: str) -> QueueSettings:
+    """Find a queue in the configuration file, or else in the application."""
+    queues = session.settings.queues or {}
+    if name not in queues:
+        queues = session.app(handlers=True).queues
+    if name not in queues:
+        hint = f"configured queues: {', '.join(queues)}" if queues else f"add [queues.{name}] to redrive.toml"
+        raise NotFound(f"queue {name!r} is not configured", param="name", hint=hint)
+    return queues[name]
+
+
+async def _create(queue: QueueSettings) -> list[str]:
+    broker = open_broker(queue)
+    try:
+        return await broker.setup()
+    finally:
+        await broker.close()
+
+
+command(group, "setup")(setup)

@@ -1,0 +1,32 @@
+"""The queues page."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from starlette.responses import Response
+
+from redrive.console.formatting import Sign, plural
+from redrive.console.request_context import Visit
+from redrive.domain.actor import Role, permit
+
+_SIGNS: Final = {
+    "unavailable": Sign("dead", "bad", "unavailable"),
+    "missing": Sign("dead", "bad", "missing"),
+    "no_worker": Sign("warn", "warn", "no worker"),
+    "paused": Sign("pause", "warn", "paused"),
+    "backlog": Sign("warn", "warn", "backpressure"),
+    "dead_messages": Sign("warn", "warn", "dead letters"),
+    "ok": Sign("ok", "off", "healthy"),
+}
+"""The badge of each state, most serious first."""
+
+
+def listed(visit: Visit) -> Response:
+    """List the configured queues, least healthy first."""
+    permit(visit.actor, Role.VIEWER, "view queues", None)
+    found = sorted(visit.app.queue_status(), key=lambda one: list(_SIGNS).index(one.state))
+    heading = "All queues are healthy" if found else "No queues are configured"
+    if unhealthy := sum(one.state != "ok" for one in found):
+        heading = f"{unhealthy} of {plural(len(found), 'queue')} {'needs' if unhealthy == 1 else 'need'} attention"
+    return visit.page("queues.html", "queues", "Queues", found=found, heading=heading, badges=_SIGNS)

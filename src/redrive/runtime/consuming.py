@@ -1,0 +1,104 @@
+"""Starts and stops a worker's queue consumers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from typing import TYPE_CHECKING, Final
+
+from redrive.bridge.adapters import open_broker
+from redrive.bridge.consumer import Consumer
+from redrive.bridge.incoming import read_job
+from redrive.producer.job_spec import JobSpec, prepare
+
+if TYPE_CHECKING:
+    from redrive.bridge.broker import Received
+    from redrive.bridge.settings import QueueSettings
+    from redrive.domain.delivery import NewDelivery
+    from redrive.runtime.application import Application
+    from redrive.worker.jobs import JobHandler
+
+_WAIT_S: Final = 20.0
+"""Seconds that a receive waits for a message. This is the longest poll that SQS allows."""
+_BOUNDED_WAIT_S: Final = 1.0
+"""The same for a worker that exits when idle. With a shorter poll, SQS can miss waiting messages."""
+_FINISH_S: Final = 2.0
+"""Seconds allowed at shutdown to commit and acknowledge the batches in progress."""
+
+
+class Consumers:
+    """The consumers of the queues whose handlers the application has.
+
+    ``bounded`` means that the worker exits when idle. ``more`` is its other check for work before it exits.
+    """
+
+    def __init__(
+        self,
+        app: Application,
+        queues: Iterable[QueueSettings],
+        more: Callable[[], Awaitable[bool]] | None,
+        *,
+        bounded: bool,
+    ) -> None:
+        self._more = more
+        self._stopping = asyncio.Event()
+        self._consumers = [
+            self._consumer(app, queue, app.job_handlers[queue.consume], _BOUNDED_WAIT_S if bounded else _WAIT_S)
+            for queue in queues
+            if queue.consume is not None and queue.consume in app.job_handlers
+        ]
+
+    def _consumer(self, app: Application, queue: QueueSettings, handler: JobHandler, wait_s: float) -> Consumer:
+        ledger, limit = app.ledger, app.max_payload_bytes
+
+        def delivery(received: Received) -> NewDelivery:
+            spec = JobSpec(handler.name, *read_job(queue, received, limit))
+            return prepare(spec, handler, False, limit, ledger.estimate)
+
+        broker = open_broker(queue)
+        return Consumer(
+            queue, broker, ledger, handler, prepare=delivery, stopping=self._stopping, wait_s=wait_s, random=app.random
+        )
+
+    @contextlib.asynccontextmanager
+    async def running(self, stop: asyncio.Event | None) -> AsyncIterator[None]:
+        """Consume in the background until ``stop`` is set or the block ends. Then finish the batches in progress."""
+        if not self._consumers:
+            yield
+            return
+        tasks = [asyncio.create_task(consumer.run()) for consumer in self._consumers]
+        stopped = asyncio.create_task((stop or self._stopping).wait())
+        stopped.add_done_callback(lambda _: self._stopping.set())
+        try:
+            yield
+        finally:
+            stopped.cancel()
+            try:
+                await asyncio.wait(tasks, timeout=_FINISH_S)
+            finally:
+                for task in tasks:
+                    task.cancel()
+            await asyncio.wait(tasks, timeout=_FINISH_S)
+
+    async def more(self) -> bool:
+        """Return whether an idle worker should continue. If not, stop, so that no job is enqueued as it exits."""
+        if self._found() or (self._more is not None and await self._more()):
+            return True
+        async with contextlib.AsyncExitStack() as locks:
+            for consumer in self._consumers:
+                await locks.enter_async_context(consumer.lock)
+                if self._found():
+                    return True
+            await asyncio.gather(*(consumer.step() for consumer in self._consumers))
+            if self._found():
+                return True
+            self._stopping.set()
+            return False
+
+    def _found(self) -> bool:
+        """Return whether any message has arrived since the last call."""
+        found = any(consumer.found for consumer in self._consumers)
+        for consumer in self._consumers:
+            consumer.found = False
+        return found

@@ -1,0 +1,317 @@
+"""Consuming and operating queues on real RabbitMQ and Redis servers and an SQS emulator."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import signal
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from botocore.client import BaseClient
+from tests.acceptance.cli_rig import call, finished, ok, run, spawn, until
+from tests.acceptance.console_rig import night
+from tests.acceptance.source_rig import FIXTURES, Source, logged, working
+from tests.exposition import read
+
+from redrive import Redrive, Retry
+from redrive.domain.actor import Role
+from redrive.domain.gates import Gate, GateKind
+from redrive.errors import LedgerUnavailable
+
+APP = """
+from redrive import Policy, Redrive
+from redrive.worker.settings import WorkerSettings
+
+app = Redrive(worker=WorkerSettings(lease_s=1.0, reap_s=0.05))
+
+
+@app.handler("ship", policy=Policy(max_attempts=30, base=1000, cap=10_000))
+async def ship(ctx, payload):
+    with open("shipped", "a") as file:
+        file.write(f"{payload} {ctx.delivery_id}\\n")
+"""
+WORKER = ("worker", "--app", "shipping:app")
+
+
+def only(kind: str) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("source", [kind], indirect=True)
+
+
+@pytest.fixture(params=list(FIXTURES))
+def source(request: pytest.FixtureRequest) -> Source:
+    return Source(request.param, request)
+
+
+@pytest.fixture(autouse=True)
+def app(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Redrive]:
+    monkeypatch.chdir(tmp_path)
+    with Redrive() as app:
+        app.init()
+        yield app
+
+
+def record(app: Redrive, *, failing: bool = False) -> list[Any]:
+    """Register the handler, and return the list that receives the tenant and payload of each attempt."""
+    attempts = []
+
+    @app.handler("ship")
+    async def ship(ctx: Any, payload: Any) -> None:
+        attempts.append((ctx.tenant, payload))
+        if failing:
+            raise Retry
+
+    return attempts
+
+
+def accepted(app: Redrive) -> int:
+    return app.operations.status().accepted.count
+
+
+def gauges() -> dict[str, list[float]]:
+    metrics, prefix = read(ok("metrics").out).metrics, "redrive_queue_"
+    return {name[len(prefix) :]: list(metrics[name].samples.values()) for name in metrics if name.startswith(prefix)}
+
+
+def test_poison_messages_are_dead_lettered_and_block_nothing(source: Source, url: str) -> None:
+    first, last = {"order": {"id": 1}, "shop": "acme"}, {"order": {"id": 2}, "shop": 7}
+    poison = [
+        "not JSON: secret",
+        json.dumps({"shop": "acme", "too large": "secret" * 100}),
+        json.dumps({**first, "conflict": "secret"}),
+        json.dumps({"order": {"id": ["secret"]}, "shop": "acme"}),
+        json.dumps({"order": {"id": 3}}),
+        json.dumps({"order": {"id": 4}, "shop": "secret\n"}),
+    ]
+    queues = source.create(key="order.id", tenant="shop")
+    source.publish([first, *poison, first, last])
+    source.publish([first], {"shop": "from-header"})
+    with Redrive(url, queues=queues, max_payload_bytes=500) as app, logged() as log:
+        app.init()
+        attempts = record(app)
+        app.run(burst=True)
+        assert sorted(attempts) == [("7", last), ("acme", first), ("from-header", first)]
+        assert not app.enqueue("ship", first, key=1, tenant="acme").created
+    assert (source.remaining(), source.dead_bodies()) == (0, sorted(poison))
+    assert (log.getvalue().count(source.dead), "secret" in log.getvalue()) == (len(poison), False)
+
+
+def test_a_redelivered_message_gets_no_new_budget(source: Source, app: Redrive) -> None:
+    queues = source.create(quick_redelivery=True)
+    source.publish([1])
+    Path("shipping.py").write_text(APP.replace("max_attempts=30", "max_attempts=3"))
+    assert call(*WORKER, cwd=Path.cwd(), REDRIVE_FAILPOINT="enqueue.after_commit:1").code == -signal.SIGKILL
+    until(lambda: source.remaining() == 1)
+    attempts = record(app, failing=True)
+    app.run(until_idle=True)
+    assert app.operations.status().dead_letters_open.count == 1
+    attempts.clear()
+
+    app.add_queues(queues)
+    with working(app):
+        until(lambda: app.operations.status().duplicates.count and not source.remaining())
+    assert (attempts, accepted(app), app.operations.status().dead_letters_open.count) == ([], 1, 1)
+    assert (source.remaining(), source.dead_bodies()) == (0, [])
+
+
+@only("rabbitmq")
+def test_equal_messages_are_one_job_only_if_they_share_an_id(source: Source, app: Redrive) -> None:
+    app.add_queues(source.create())
+    source.publish([1, 1], {"redrive-id": "dlv_1"})
+    source.publish([2, 2])
+    for _ in range(2):
+        source.client.Producer().publish("3", source.queue)
+    attempts = record(app)
+    app.run(until_idle=True)
+    assert sorted(payload for _, payload in attempts) == [1, 2, 2, 3, 3]
+
+
+@pytest.mark.parametrize(("messages", "kills"), [(60, 3), pytest.param(10_000, 20, marks=pytest.mark.full)])
+def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, messages: int, kills: int) -> None:
+    source.create(quick_redelivery=True)
+    Path("shipping.py").write_text(APP)
+    share = messages // kills
+    for turn in range(kills):
+        source.publish(range(turn * share, (turn + 1) * share))
+        if turn % 3 < 2:
+            point = ("enqueue.before_commit:1", "enqueue.after_commit:1")[turn % 3]
+            worker = spawn(*WORKER, cwd=Path.cwd(), REDRIVE_FAILPOINT=point)
+        else:
+            worker = spawn(*WORKER, cwd=Path.cwd())
+            try:
+                until(lambda turn=turn: accepted(app) > turn * share, 60 + share)
+            finally:
+                worker.kill()
+        assert finished(worker).code == -signal.SIGKILL
+    worker = spawn(*WORKER, cwd=Path.cwd())
+    try:
+        until(lambda: app.operations.status().dispositions["delivered"].count >= messages, 60 + share)
+        until(lambda: not source.remaining())
+    finally:
+        worker.terminate()
+    assert finished(worker).code == 0
+    jobs = set(Path("shipped").read_text().splitlines())
+    assert sorted(int(job.split()[0]) for job in jobs) == list(range(messages))
+    assert (accepted(app), source.dead_bodies()) == (messages, [])
+    ok("verify")
+
+
+def test_backpressure_leaves_messages_in_the_broker(source: Source, app: Redrive) -> None:
+    app.add_queues(source.create(max_backlog=5))
+    source.publish(range(25))
+    attempts = record(app)
+    ok("pause", "--all", "--reason", "maintenance")
+    app.run(burst=True)
+    assert (accepted(app), source.remaining(), app.queue_status()[0].state) == (0, 25, "paused")
+
+    app.operations.pausing.pause(Gate(GateKind.TENANT, "default"), reason="lets jobs accumulate")
+    ok("resume", "--all", "--reason", "done")
+    app.run(burst=True)
+    taken = accepted(app)
+    assert 5 <= taken < 10
+    with working(app):
+        until(lambda: ok("why", "orders", "-o", "json").json["code"] == "queue_backlog")
+        assert gauges() == {"up": [1], "messages": [25 - taken], "dead_messages": [0], "backpressure": [1]}
+        ok("resume", "--tenant", "default", "--reason", "done")
+        until(lambda: len(attempts) >= 25)
+    assert sorted(payload for _, payload in attempts) == list(range(25))
+
+
+@only("rabbitmq")
+def test_a_long_pause_returns_prefetched_messages(source: Source, app: Redrive, monkeypatch: Any) -> None:
+    monkeypatch.setattr("redrive.bridge.consumer._DISCONNECT_S", 0.1)
+    app.add_queues(source.create(max_backlog=5))
+    attempts = record(app)
+    with working(app):
+        source.publish([0])
+        until(lambda: attempts)
+        ok("pause", "--handler", "ship", "--reason", "maintenance")
+        source.publish(range(1, 30))
+        until(lambda: source.remaining() == 30 - accepted(app) >= 24)
+        ok("resume", "--handler", "ship", "--reason", "done")
+        until(lambda: len(attempts) == 30)
+
+
+@only("redis-stream")
+def test_a_failing_ledger_stops_receiving_and_acknowledging(source: Source, app: Redrive, monkeypatch: Any) -> None:
+    app.add_queues(source.create(max_backlog=5))
+    source.publish(range(20))
+    attempts, commits = record(app), []
+
+    async def fail(*arguments: Any) -> None:
+        commits.append(arguments)
+        raise LedgerUnavailable("the database is down")
+
+    take = app.ledger.take_async
+    monkeypatch.setattr(app.ledger, "take_async", fail)
+    with working(app):
+        until(lambda: len(commits) >= 3)
+        assert (source.remaining(), source.client.xpending(source.queue, "redrive")["pending"]) == (20, 5)
+        monkeypatch.setattr(app.ledger, "take_async", take)
+        until(lambda: len(attempts) == 20)
+
+
+def test_operators_see_each_state_of_a_queue(source: Source, app: Redrive) -> None:
+    def checks(code: int) -> dict[str, str]:
+        ran = run("check", "-o", "json")
+        assert ran.code == code, ran.out
+        return {one["check"]: one["state"] for one in ran.json["checks"] if one["check"].startswith("queue")}
+
+    warnings = {"queue orders key": "warning"} if source.kind == "rabbitmq" else {}
+    app.add_queues(source.configure())
+    ok("queue", "setup", "orders", "--definitions")
+    if source.kind != "redis-stream":  # Redis creates a stream on first use.
+        assert checks(1) == {"queue orders": "failed", **warnings}
+        assert "redrive queue setup orders" in ok("status").out
+    assert ok("queue", "setup", "orders", "-o", "json").json["created"]
+    assert ok("queue", "setup", "orders", "-o", "json").json["created"] == []
+    assert checks(0) == {"queue orders": "ok", **warnings}
+    ok("status", "--fail")
+
+    source.publish([1], to=source.dead)
+    assert ok("why", "-o", "json").json["code"] == "queue_dead_messages"
+    source.publish([1, 2, 3])
+    app.run(burst=True)  # This worker does not have the handler.
+    assert ok("why", "--handler", "ship", "-o", "json").json["code"] == "queue_no_worker"
+    status = run("status", "--fail", "-o", "json")
+    assert (status.code, [(one["messages"], one["dead_messages"]) for one in status.json["queues"]]) == (5, [(3, 1)])
+
+
+@only("redis-stream")
+def test_the_console_shows_queues_to_users_of_all_tenants(source: Source, tmp_path: Path) -> None:
+    with night(tmp_path / "console.db") as here:
+        viewer = here.browser("ops", Role.VIEWER)
+        assert 'href="/queues"' not in viewer.get("/").text
+        here.app.add_queues(source.create())
+        source.publish(range(37))
+        assert 'href="/queues"' in viewer.get("/").text
+        page = viewer.get("/queues").text
+        assert (">37<" in page, "no worker" in page, source.url in page) == (True, True, False)
+        assert here.browser("tenant", Role.VIEWER, ["acme"]).get("/queues").status_code == 403
+
+
+def test_an_unresponsive_broker_is_reported_and_stops_no_other_job(source: Source, app: Redrive) -> None:
+    start = {"rabbitmq": "amqp://user:hunter2@", "redis-stream": "redis://:hunter2@", "sqs": "http://"}[source.kind]
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        app.add_queues(source.configure(url=f"{start}127.0.0.1:{silent.getsockname()[1]}", timeout="200ms"))
+        check, why = run("check"), ok("why", "orders", "-o", "json")
+        assert (check.code, why.json["code"]) == (1, "queue_unavailable")
+        assert gauges() == {"up": [0], "messages": [], "dead_messages": [], "backpressure": []}
+        attempts = record(app)
+        app.enqueue("ship", 1, key=1)
+        with logged() as log, working(app):
+            until(lambda: attempts and "orders" in log.getvalue())
+    assert "hunter2" not in check.out + check.err + why.out + why.err + log.getvalue()
+
+
+def test_printed_definitions_match_the_queues_that_setup_creates(source: Source) -> None:
+    source.configure()
+    printed = ok("queue", "setup", "orders", "--definitions").out
+    if source.kind == "redis-stream":
+        source.client.execute_command(*shlex.split(printed))
+        assert ok("queue", "setup", "orders", "-o", "json").json["created"] == []
+        return
+    source.create()
+    if source.kind == "rabbitmq":
+        queues = json.loads(printed)["queues"]
+        assert [(one.pop("name"), one.pop("vhost")) for one in queues] == [(source.dead, "/"), (source.queue, "/")]
+        for name, options in zip((source.dead, source.queue), queues, strict=True):
+            source.client.default_channel.queue_declare(name, **options)  # RabbitMQ refuses any difference.
+        return
+    dead, queue = (one["Properties"] for one in json.loads(printed)["Resources"].values())
+    assert source.attributes(dead["QueueName"])["MessageRetentionPeriod"] == str(dead["MessageRetentionPeriod"])
+    policy = json.loads(source.attributes(queue["QueueName"])["RedrivePolicy"])
+    assert int(policy["maxReceiveCount"]) == queue["RedrivePolicy"]["maxReceiveCount"]
+
+
+@only("sqs")
+def test_the_iam_policy_allows_every_request_of_a_worker(source: Source, app: Redrive, monkeypatch: Any) -> None:
+    app.add_queues(source.create(region="us-east-1"))
+    source.publish([1, "poison"])
+    statements = ok("queue", "setup", "orders", "--iam").json["Statement"]
+    requests, original = set(), BaseClient._make_api_call
+
+    def spy(client: Any, operation: str, arguments: Any) -> Any:
+        name = arguments.get("QueueName") or arguments["QueueUrl"].rpartition("/")[2]
+        requests.add((f"sqs:{operation.removesuffix('Batch')}", f"arn:aws:sqs:us-east-1:*:{name}"))
+        return original(client, operation, arguments)
+
+    monkeypatch.setattr(BaseClient, "_make_api_call", spy)
+    record(app)
+    app.run(burst=True)
+    app.queue_status()
+    assert len(requests) >= 6
+    assert requests <= {(action, one["Resource"]) for one in statements for action in one["Action"]}
+
+
+@only("redis-stream")
+def test_mistakes_in_names_and_options_are_reported(source: Source) -> None:
+    source.create(consume="shipp")
+    assert "orders" in run("queue", "setup", "order").err
+    assert run("queue", "setup", "orders", "--iam").code == 2
+    Path("shipping.py").write_text(APP)
+    checks = call("check", "--app", "shipping:app", "-o", "json", cwd=Path.cwd()).json["checks"]
+    assert [one["state"] for one in checks if one["check"] == "queue orders handler"] == ["warning"]
