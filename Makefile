@@ -1,6 +1,6 @@
 # Run `make` to list the targets.
 .DEFAULT_GOAL := help
-.PHONY: help setup demo sweep test test-full check docs lock bench bench-growth bench-recovery bench-api bench-console bench-sweep pictures clean
+.PHONY: help setup demo sweep test test-full check docs lock bench bench-growth bench-recovery bench-api bench-console bench-sweep bench-mechanisms pictures clean
 PY := .venv/bin/python
 
 help: ## List the targets
@@ -59,6 +59,11 @@ bench-console: ## Benchmark each console page with a million deliveries
 bench-sweep: ## Benchmark a cleanup sweep against a plain DELETE loop
 	@tools/setup --bench
 	@$(PY) benchmarks/sweep.py
+
+bench-mechanisms: ## Compare the worker mechanisms, and benchmark sending to, consuming and importing from brokers
+	@tools/setup --bench
+	@tools/setup --services
+	@set -e; for script in benchmarks/mechanisms.py benchmarks/bridge*.py; do $(PY) $$script; done
 
 pictures: ## Regenerate the console screenshots in docs/pictures
 	@tools/setup

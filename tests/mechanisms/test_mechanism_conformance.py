@@ -5,10 +5,13 @@ from __future__ import annotations
 import asyncio
 import time
 
+import pytest
 from tests.acceptance.cli_rig import until
 from tests.mechanisms.rig import Fleet, rows
 
 from redrive.domain.gates import Gate, GateKind
+
+pytestmark = pytest.mark.promise("contract-on-brokers")
 
 
 def test_budgets_delays_limits_and_pauses_hold(fleet: Fleet) -> None:

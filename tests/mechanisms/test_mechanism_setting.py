@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 from tests.acceptance.cli_rig import ok, run
+from tests.acceptance.test_sender_tls import Authority
 from tests.mechanisms.rig import BROKERS
+from tests.services.brokers import BrokerServer, RabbitServer, RedisServer
 from tests.services.process import free_port
 
 from redrive import Redrive
@@ -76,3 +78,16 @@ def test_a_missing_client_names_its_extra(monkeypatch: pytest.MonkeyPatch) -> No
 @pytest.mark.usefixtures("ledger")
 def test_a_relay_needs_a_broker() -> None:
     assert run("relay").code == 2
+
+
+@pytest.mark.usefixtures("ledger")
+@pytest.mark.parametrize("kind", [RedisServer, pytest.param(RabbitServer, marks=pytest.mark.full)])
+def test_tls_verifies_the_broker(kind: type[BrokerServer], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    authority = Authority(tmp_path, "authority")
+    pair = authority.issue("server", host="127.0.0.1")
+    with kind(tls=(Path(pair.cert_file), Path(pair.key_file))) as server:
+        url = server.url_format.format(server.tls_port).replace("://", "s://")
+        assert finding(url)["state"] == "warning"
+        monkeypatch.setenv("SSL_CERT_FILE", authority.file)
+        assert finding(url)["state"] == "ok"
+        assert finding(url.replace("127.0.0.1", "localhost"))["state"] == "warning"

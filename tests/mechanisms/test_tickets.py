@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
+from types import SimpleNamespace
 
 import pytest
 from tests.acceptance.cli_rig import until
@@ -13,11 +14,13 @@ from tests.services.brokers import RedisServer
 
 from redrive import Redrive
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.ports import Extended
 from redrive.domain.units import HOUR
 from redrive.ledger.stats.startable import startable
 from redrive.queues.broker import Broker
 from redrive.queues.relay import LaggingDepth
 from redrive.runtime import relay_role, ticket_worker
+from redrive.worker import heartbeat
 
 on_brokers = pytest.mark.parametrize("mechanism", BROKERS, indirect=True)
 on_redis = pytest.mark.parametrize("mechanism", ["redis"], indirect=True)
@@ -95,11 +98,8 @@ def test_a_handover_skips_no_scheduled_run(fleet: Fleet) -> None:
     """Workers that define a schedule but leave it to the relay are no evidence that it was removed."""
     now = [(time.time_ns() // 1000 // HOUR + 1) * HOUR - 5_000_000]
 
-    def app() -> Redrive:
-        return fleet.app(schedules={"hourly": {"every": "1h", "handler": "other"}}, clock=lambda: now[0])
-
     def worker() -> Redrive:
-        made = app()
+        made = fleet.app(schedules={"hourly": {"every": "1h", "handler": "other"}}, clock=lambda: now[0])
         made.handler("other")(lambda ctx, payload: None)
         return made
 
@@ -209,3 +209,23 @@ def test_a_stale_depth_neither_floods_nor_starves_the_queue() -> None:
     assert 20 < sum(too_low.missing(20, 0, 1, second) for second in range(59)) <= 24
     assert sum(too_high.missing(1, 50, 1, second) for second in range(3)) == 1
     assert sum(moving.missing(20, 0, second, second) for second in range(59)) == 20
+
+
+def test_a_dormant_worker_skips_heartbeats_only_while_it_has_no_leases(monkeypatch: pytest.MonkeyPatch) -> None:
+    now, held, beats = 0, [], []
+    monkeypatch.setattr(heartbeat, "lease_clock", lambda: now)
+    heart = heartbeat.Heartbeat(lambda _: beats.append(now) or Extended(set()), lambda: held, 30, dormant=lambda: True)
+    for now in range(10, 90, 10):
+        if now == 70:
+            held.append(SimpleNamespace(seq=1, fence=1))
+        heart.turn()
+    assert beats == [30, 60, 70, 80]
+
+
+@on_sqlite
+@on_redis
+def test_the_relay_announces_outgoing_queue_messages(fleet: Fleet, redis_url: str) -> None:
+    app = fleet.app(queues={"orders": {"kind": "redis-stream", "url": redis_url, "queue": "announced"}})
+    with fleet.running(app, as_relay=True):
+        app.send("orders", b"{}", key="1")
+        assert until(lambda: on_queue(fleet.mechanism, Broker.depth)) == 1

@@ -58,7 +58,7 @@ class Ledger(WorkLedger, Protocol):
         ...
 
     def expire_connections(self, idle_s: float) -> None:
-        """Close server connections that have been unused for ``idle_s`` seconds. They reopen on demand. Blocks."""
+        """Close server connections that have been unused for ``idle_s`` seconds. They reopen on demand."""
         ...
 
     # Enqueueing. ``rejected`` counts earlier rejected calls by error code and is stored in the same write.

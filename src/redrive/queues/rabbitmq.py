@@ -83,7 +83,7 @@ class _Session:
         self._connection: Any = None
 
     async def open(self, parameters: Any) -> None:
-        def closed(connection: Any, error: Exception) -> None:
+        def closed(connection: Any, error: BaseException) -> None:
             _resolve(self.failure, error)
             self.closed.set()
 

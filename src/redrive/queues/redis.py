@@ -17,9 +17,12 @@ class Tickets:
     depth_lags = False
 
     def __init__(self, url: str, queue: str) -> None:
+        tls = {"ssl_check_hostname": True} if url.startswith("rediss:") else {}  # off by default before redis 6
         # One retry replaces a pooled connection that the server has closed. A duplicate ticket is harmless.
-        self._client: Any = Redis.from_url(url, socket_timeout=None, retry=Retry(NoBackoff(), 1))
-        self._client.connection_pool.make_connection()  # validates the URL's options without connecting
+        client = Redis.from_url(url, socket_timeout=None, retry=Retry(NoBackoff(), 1), **tls)
+        pool = client.connection_pool
+        pool.connection_class(**pool.connection_kwargs)  # validates the URL's options without connecting
+        self._client: Any = client
         self._key = queue
 
     async def send(self, count: int) -> None:

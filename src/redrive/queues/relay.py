@@ -50,7 +50,8 @@ class Relay:
         """Ledger time of the next look, unless the ledger changes first."""
         self._oldest: int | None = None
         """Due time of the oldest due delivery at the last look."""
-        self._announced_until = -1
+        self._announced = self._announced_until = -1
+        """Due time of the last delivery that was given a ticket, and the ledger time of that look."""
         self._announced_at = self._top_up_at = -math.inf
         self._is_blocked = False
         """Whether limits prevented the whole backlog from starting at the last count."""
@@ -75,10 +76,11 @@ class Relay:
             self._announced_until = now
             await self._top_up()
             return
-        is_new = previous is None or (oldest != previous and not is_backlog)
+        # A slow transaction can commit a delivery whose due time is before the last look.
+        is_new = previous is None or (oldest not in (previous, self._announced) and not is_backlog)
         following = oldest if is_new else await self._ledger.next_due(self._routes, self._announced_until)
         if following is not None and following <= now:
-            self._announced_until = now
+            self._announced, self._announced_until = following, now
             if is_new or self._is_blocked or not self._queue.depth_lags:
                 await self._announce(is_new)
         else:

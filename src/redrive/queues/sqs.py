@@ -49,7 +49,9 @@ class Tickets:
                 raise ConnectionError(f"SQS rejected a ticket with {failed[0]['Code']}")
 
     async def take(self, timeout_s: int) -> bool:
-        response = await self._call("receive_message", WaitTimeSeconds=timeout_s, VisibilityTimeout=_VISIBILITY_S)
+        # A poll without a wait samples only some servers, and would miss a ticket that an abandoned poll has hidden.
+        wait_s = timeout_s or _VISIBILITY_S + 1
+        response = await self._call("receive_message", WaitTimeSeconds=wait_s, VisibilityTimeout=_VISIBILITY_S)
         if not response.get("Messages"):
             return False
         with contextlib.suppress(ClientError):  # after a stale receipt, the ticket only causes one more claim

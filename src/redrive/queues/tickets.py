@@ -11,6 +11,7 @@ import contextlib
 import logging
 import time
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
 from redrive.domain.ports import Claimed, TicketQueue, Wants
@@ -46,7 +47,7 @@ class TicketMechanism(DatabaseMechanism):
 
     def __init__(self, ledger: Ledger, queue: TicketQueue, random: Callable[[], float], *, temporary: bool) -> None:
         super().__init__(ledger, random)
-        self._subscribe = lambda: subscribe(ledger, self.hint)
+        self._subscribe = partial(subscribe, ledger, self.hint)
         self._queue = queue
         self._temporary = temporary
         self._has_room = asyncio.Event()

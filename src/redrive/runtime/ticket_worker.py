@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import threading
 from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -56,7 +55,7 @@ class TicketWorker:
             *(job for job in jobs if job.per_worker),
             consuming,
             Job("electing a relay", _AT_ONCE_S, partial(self._stand_by, shared)),
-            Job("closing idle connections", _EXPIRE_S, in_thread(self._expire_connections)),
+            Job("closing idle connections", _EXPIRE_S, self._expire_connections),
         ]
 
     async def close(self, *, ran_out: bool) -> None:
@@ -92,5 +91,5 @@ class TicketWorker:
             if due_at is not None and due_at <= self._ledger.estimate():
                 self.mechanism.hint()
 
-    def _expire_connections(self, stop: threading.Event) -> None:
+    async def _expire_connections(self) -> None:
         self._ledger.expire_connections(_EXPIRE_S / 2 if self.is_dormant() else IDLE_S)

@@ -36,10 +36,11 @@ class Listener:
         """Start the listener thread."""
         self._thread.start()
 
-    def stop(self) -> None:
-        """Stop, and wait for the thread."""
+    def stop(self, *, wait: bool = True) -> None:
+        """Stop, and by default wait for the thread."""
         self._stop.set()
-        self._thread.join()
+        if wait:
+            self._thread.join()
 
     def _run(self) -> None:
         failures = 0

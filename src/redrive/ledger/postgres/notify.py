@@ -42,10 +42,9 @@ class Notifier:
     def close_idle(self) -> None:
         """Stop listening if there is no subscriber. The next one starts a new listener."""
         with self._lock:
-            if self._workers or self._listener is None:
-                return
-            listener, self._listener = self._listener, None
-        listener.stop()
+            if self._listener is not None and not self._workers:
+                self._listener.stop(wait=False)
+                self._listener = None
 
     def subscribe(self, worker: Callable[[], None]) -> Callable[[], None]:
         """Call ``worker``, from any thread, when there may be new work. Return a function that unsubscribes."""
