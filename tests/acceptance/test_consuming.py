@@ -11,11 +11,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import redis
 from botocore.client import BaseClient
 from tests.acceptance.cli_rig import call, finished, ok, run, spawn, until
 from tests.acceptance.console_rig import night
 from tests.acceptance.source_rig import FIXTURES, Source, logged, working
 from tests.exposition import read
+from tests.services.brokers import RedisServer
 
 from redrive import Redrive, Retry
 from redrive.domain.actor import Role
@@ -76,6 +78,7 @@ def gauges() -> dict[str, list[float]]:
     return {name[len(prefix) :]: list(metrics[name].samples.values()) for name in metrics if name.startswith(prefix)}
 
 
+@pytest.mark.promise("consume-loses-nothing")
 def test_poison_messages_are_dead_lettered_and_block_nothing(source: Source, url: str) -> None:
     first, last = {"order": {"id": 1}, "shop": "acme"}, {"order": {"id": 2}, "shop": 7}
     poison = [
@@ -99,6 +102,7 @@ def test_poison_messages_are_dead_lettered_and_block_nothing(source: Source, url
     assert (log.getvalue().count(source.dead), "secret" in log.getvalue()) == (len(poison), False)
 
 
+@pytest.mark.promise("consume-one-budget")
 def test_a_redelivered_message_gets_no_new_budget(source: Source, app: Redrive) -> None:
     queues = source.create(quick_redelivery=True)
     source.publish([1])
@@ -130,6 +134,7 @@ def test_equal_messages_are_one_job_only_if_they_share_an_id(source: Source, app
 
 
 @pytest.mark.parametrize(("messages", "kills"), [(60, 3), pytest.param(10_000, 20, marks=pytest.mark.full)])
+@pytest.mark.promise("consume-loses-nothing")
 def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, messages: int, kills: int) -> None:
     source.create(quick_redelivery=True)
     Path("shipping.py").write_text(APP)
@@ -159,6 +164,7 @@ def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, 
     ok("verify")
 
 
+@pytest.mark.promise("consume-backpressure")
 def test_backpressure_leaves_messages_in_the_broker(source: Source, app: Redrive) -> None:
     app.add_queues(source.create(max_backlog=5))
     source.publish(range(25))
@@ -196,6 +202,7 @@ def test_a_long_pause_returns_prefetched_messages(source: Source, app: Redrive, 
 
 
 @only("redis-stream")
+@pytest.mark.promise("consume-loses-nothing")
 def test_a_failing_ledger_stops_receiving_and_acknowledging(source: Source, app: Redrive, monkeypatch: Any) -> None:
     app.add_queues(source.create(max_backlog=5))
     source.publish(range(20))
@@ -212,6 +219,38 @@ def test_a_failing_ledger_stops_receiving_and_acknowledging(source: Source, app:
         assert (source.remaining(), source.client.xpending(source.queue, "redrive")["pending"]) == (20, 5)
         monkeypatch.setattr(app.ledger, "take_async", take)
         until(lambda: len(attempts) == 20)
+
+
+@only("rabbitmq")
+@pytest.mark.promise("consume-loses-nothing")
+def test_a_poison_message_stays_if_the_dead_letter_queue_is_missing(source: Source, app: Redrive) -> None:
+    app.add_queues(source.create())
+    source.client.default_channel.queue_delete(source.dead)
+    source.publish([1, "poison", 2])
+    attempts = record(app)
+    app.run(burst=True)
+    assert len(attempts) == 2
+    until(lambda: source.remaining() == 1, 20)
+    source.create()
+    app.run(burst=True)
+    assert source.dead_bodies() == ["poison"]
+
+
+@only("redis-stream")
+def test_consuming_resumes_after_a_broker_restart_with_tickets(source: Source) -> None:
+    with RedisServer() as server, redis.Redis.from_url(server.url) as source.client:
+        queues = source.create(url=server.url)
+        with Redrive(queues=queues, mechanism=source.url) as app:
+            attempts = record(app)
+            with working(app):
+                source.publish([1])
+                until(lambda: attempts)
+                server.restart()
+                until(lambda: app.queue_status()[0].is_up)
+                source.client.connection_pool.disconnect()
+                source.client.xadd(source.queue, {"order": 2})
+                until(lambda: len(attempts) == 2)
+    assert attempts == [("default", 1), ("default", {"order": "2"})]
 
 
 def test_operators_see_each_state_of_a_queue(source: Source, app: Redrive) -> None:

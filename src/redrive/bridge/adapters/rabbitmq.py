@@ -7,6 +7,7 @@ import contextlib
 import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
+from weakref import WeakKeyDictionary
 
 from pika.data import LongLong
 from pika.exceptions import AMQPError
@@ -43,6 +44,8 @@ class Adapter:
         self._opening = asyncio.Lock()
         self._unrejected: list[Received] = []
         self._reject_at = 0.0
+        self._unacked: WeakKeyDictionary[Any, set[int]] = WeakKeyDictionary()
+        """The delivery tags that each channel has handed to the caller, until they are acknowledged."""
 
     async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
         routes = [self._route(item.message) for item in batch]
@@ -117,6 +120,7 @@ class Adapter:
 
     def _received(self, delivery: tuple[Any, ...], *, dead: bool) -> Received:
         channel, method, raw, body = delivery
+        self._unacked.setdefault(channel, set()).add(method.delivery_tag)
         headers = _from_amqp(raw.headers or {})
         properties = {name: value for name in _PROPERTIES if (value := getattr(raw, name)) is not None}
         message = Message(body, headers, None, properties, _origin(headers, self._settings.queue) if dead else None)
@@ -124,10 +128,15 @@ class Adapter:
         return Received(message, message_id, method.redelivered, (channel, method.delivery_tag))
 
     async def ack(self, batch: Sequence[Received]) -> None:
-        for item in batch:
-            channel, tag = item.receipt
+        """Send one cumulative ack per channel, unless it would cover a message outside the batch."""
+        for channel in {item.receipt[0] for item in batch}:
+            tags = {item.receipt[1] for item in batch if item.receipt[0] is channel}
+            self._unacked[channel] -= tags
+            last = max(tags)
+            cumulative = all(tag > last for tag in self._unacked[channel])
             with contextlib.suppress(AMQPError):
-                channel.basic_ack(tag)
+                for tag in [last] if cumulative else tags:
+                    channel.basic_ack(tag, multiple=cumulative)
 
     async def reject(self, batch: Sequence[Received]) -> None:
         """Publish to the dead-letter queue, then ack. ``basic.reject`` drops the message if the queue has no DLX."""
