@@ -201,3 +201,12 @@ def test_bullmq_client_3_refuses_older_queues(
         server.hset(f"bull:{table['queue']}:meta", "version", version)
         assert client.send(Message(b"{}")) == [OK if allowed else "retryable/policy"]
         assert server.llen(f"bull:{table['queue']}:wait") == allowed
+
+
+@pytest.mark.full
+def test_rabbitmq_refuses_a_message_over_its_own_limit_permanently(request: pytest.FixtureRequest) -> None:
+    with connect(new_queue(request, "rabbitmq")) as client:
+        client.setup()
+        outcomes = client.send(Message(b"x" * (2**27 + 1)), Message(b"small"))
+        assert outcomes == ["permanent/payload_invalid", "unknown/connection_lost"]
+        assert client.send(Message(b"small")) == [OK]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import logging
 import os
 import ssl
@@ -54,7 +55,8 @@ def relay(url: str, tls: ssl.SSLContext | None = None) -> Iterator[Relay]:
                         continue
                     sink.write(data)
             finally:
-                sink.close()
+                if source is reader or b"SILENCE" not in sent:
+                    sink.close()
 
         with contextlib.suppress(asyncio.CancelledError):
             responses, broker = await asyncio.open_connection("127.0.0.1", target)
@@ -88,6 +90,7 @@ def test_a_lost_response_is_unknown_and_the_client_does_not_retry(
         assert client.send(Message(body)) == [f"unknown/{category}"]
         assert client.send(MESSAGE) == OK
         assert client.depth().ready == 2
+    gc.collect()  # a leaked socket raises ResourceWarning
 
 
 @pytest.mark.parametrize("kind", FIXTURES)

@@ -6,17 +6,18 @@ import asyncio
 import contextlib
 import json
 import sqlite3
+from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import psycopg
 import pytest
-from tests.acceptance.cli_rig import ok
+from tests.acceptance.cli_rig import finished, ok, spawn, until
 from tests.brokers.support import connect, new_queue, node_worker
 from tests.services.process import free_port
 
-from redrive import Redrive
+from redrive import JobSpec, Redrive
 from redrive.bridge.message import ID_HEADER
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import Conflict, InvalidInput, TooMuchWaiting
@@ -136,3 +137,25 @@ def test_a_configuration_file_is_enough(
     assert item.message.properties == {"content_type": "application/json", "delivery_mode": 2, "message_id": item.id}
     assert "guest" not in repr(runs)
     assert b"guest" not in b"".join(file.read_bytes() for file in tmp_path.glob("redrive.db*"))
+
+
+@pytest.mark.full
+def test_killed_workers_lose_no_message(request: pytest.FixtureRequest, create: Factory, tmp_path: Path) -> None:
+    table = new_queue(request, "redis-stream")
+    app = create(table)
+    lines = [f"{name} = {json.dumps(value)}" for name, value in table.items()]
+    (tmp_path / "redrive.toml").write_text("\n".join([f'ledger = "{app.url}"', "lease = 5", "[queues.orders]", *lines]))
+    jobs = app.enqueue_many(JobSpec("queue.orders", number, key=number) for number in range(3000))
+    with connect(table) as client:
+        for _ in range(3):
+            before = client.depth().ready
+            with spawn("worker", cwd=tmp_path) as worker:
+                try:
+                    until(lambda before=before: client.depth().ready > min(before, len(jobs) - 1), 120)
+                finally:
+                    worker.kill()
+        assert finished(spawn("worker", "--until-idle", cwd=tmp_path), 240).code == 0
+        copies = Counter(item.message.headers[ID_HEADER] for item in client.take(client.depth().ready))
+    assert copies.keys() == {job.delivery_id for job in jobs}
+    assert all(count <= app.operations.show(name).attempt for name, count in copies.items() if count > 1)
+    assert app.operations.verify().ok

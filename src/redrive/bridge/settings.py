@@ -167,7 +167,8 @@ def _parse(name: str, table: Any) -> QueueSettings:
             near = difflib.get_close_matches(str(option), allowed, 1, 0.75)
             hint = f"did you mean {near[0]}?" if near else f"the options are: {', '.join(allowed)}"
             raise InvalidInput(f"{option!r} is not an option of {kind} queues", hint=hint)
-        values["auto_import" if option == "import" else option] = _READERS.get(option, _name)(raw, option)
+        read: Callable[[Any, str], Any] = _READERS.get(option, _name)
+        values["auto_import" if option == "import" else option] = read(raw, option)
     url = values.get("url", "")
     if "exchange" not in values:
         values.setdefault("queue", (kind == "sqs" and _queue_in(url)) or name)

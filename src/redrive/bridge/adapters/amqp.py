@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import pika
 from pika.adapters.asyncio_connection import AsyncioConnection
-from pika.exceptions import AMQPError, ChannelClosedByBroker
+from pika.exceptions import AMQPError, ChannelClosedByBroker, StreamLostError
 
 from redrive.bridge.adapters.failures import INVALID, Failures
 from redrive.bridge.broker import BrokerError, QueueMissing
@@ -24,12 +24,19 @@ from redrive.errors import ConfigError
 
 _ACCESS_REFUSED: Final = 403
 _NOT_FOUND: Final = 404
+_CLOSE_S: Final = 2.0
 _SIZE_LIMIT: Final = re.compile(r"larger than (?:configured )?max size (\d+)")
 
 
 def _resolve(future: asyncio.Future[Any], value: Any) -> None:
     if not future.done():
         future.set_result(value)
+
+
+def _abort(connection: Any) -> None:
+    """Drop the socket. pika's public ``close`` waits for a response, which a hung broker never sends."""
+    if not connection.is_closed:
+        connection._terminate_stream(StreamLostError("the broker did not respond"))
 
 
 def _parameters(settings: QueueSettings) -> pika.URLParameters:
@@ -105,7 +112,10 @@ class Connection:
         if raw is not None:
             with contextlib.suppress(AMQPError):
                 raw.close()
-            await asyncio.wait([self._closed], timeout=min(2.0, self.settings.timeout))
+            _, pending = await asyncio.wait([self._closed], timeout=_CLOSE_S)
+            if pending:
+                _abort(raw)
+                await asyncio.wait(pending, timeout=_CLOSE_S)
 
 
 @dataclass(slots=True)
@@ -224,9 +234,9 @@ class Channel:
         self._arrived.set()
 
     def _on_timeout(self) -> None:
-        self._fail(self._failures.error(Category.TIMEOUT_SENT, f"{self._settings.timeout:g} s"))
-        with contextlib.suppress(AMQPError):
-            self.raw.connection.close()
+        self.error = self._failures.error(Category.TIMEOUT_SENT, f"{self._settings.timeout:g} s")
+        _abort(self.raw.connection)
+        self._fail(self.error)
 
     def _on_close(self, _: object, reason: BaseException) -> None:
         error = self._failures.error(Category.CONNECTION_LOST, type(reason).__name__)
