@@ -115,7 +115,7 @@ def sweep(page: Path) -> None:
     redrive("retention", "install")
     redrive("retention", "check")
     redrive("sweep", "plan", "notes")
-    name = redrive("sweep", "run", "notes", "--no-counts", "--at", at).partition(": ")[0]
+    name = redrive("sweep", "run", "notes", "--at", at).partition(": ")[0]
     redrive("worker", "--burst")
     redrive("sweep", "report", name)
     redrive("sweep", "report", name, "--html", str(page))
@@ -123,7 +123,7 @@ def sweep(page: Path) -> None:
     with Path("redrive.toml").open("a") as file:
         file.write('children = [{ table = "invoice_line", column = "viewing_note_id" }]\n')
     print('children = [{ table = "invoice_line", column = "viewing_note_id" }]')
-    name = redrive("sweep", "run", "notes", "--no-counts").partition(": ")[0]
+    name = redrive("sweep", "run", "notes").partition(": ")[0]
     redrive("worker", "--burst")
     redrive("sweep", "report", name)
     redrive("sweep", "verify", name)

@@ -73,7 +73,7 @@ class _Draft:
         if self._key:
             self._set("key", _one_or_list(self._key))
         else:
-            self._comment("TODO: the table has no unique key. Add a unique index, and set key to its columns.")
+            self._comment("REVIEW: the table has no unique key. Add a unique index, and set key to its columns.")
         self._tenant()
         self._age()
         self._holds()
@@ -102,7 +102,7 @@ class _Draft:
         units = dict(self._time_columns())
         found = _named([name for name in units if not _named([name], _HOLD)], *_AGE)
         if not found:
-            self._comment('TODO: no time column was found. Set age and keep, and unit = "s" if the time is a number.')
+            self._comment('REVIEW: no time column was found. Set age and keep, and unit = "s" if the time is a number.')
             return
         if _named(found[:1], _EXPIRY):
             self._set("expires", found[0], f"A row is deleted once this time has passed.{_others(found)}")
@@ -138,7 +138,7 @@ class _Draft:
         sources += filter(None, tables.values())
         value = _one_or_list(sources) if sources else False
         if unclear := [table for table, source in tables.items() if source is None]:
-            self._comment(f"TODO: check whether {', '.join(unclear)} can hold these rows, then complete this option.")
+            self._comment(f"REVIEW: check whether {', '.join(unclear)} can hold these rows, then complete this option.")
             self._lines.append(f"# holds = {_toml(value)}")
             self._options["holds"] = value
         elif sources:
@@ -187,7 +187,7 @@ class _Draft:
         try:
             graph = read_schema(db, build(name, **self._options))
         except (ConfigError, InvalidInput) as exc:
-            self._comment(f"TODO: this policy cannot run yet: {exc.message}" + (f" ({exc.hint})" if exc.hint else ""))
+            self._comment(f"REVIEW: this policy cannot run yet: {exc.message}" + (f" ({exc.hint})" if exc.hint else ""))
             return
         if cascades := dict.fromkeys(node.table for node in graph.nodes[1:]):
             self._comment(f"ON DELETE CASCADE also deletes rows of: {', '.join(cascades)}.")

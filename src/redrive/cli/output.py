@@ -115,6 +115,11 @@ class Output:
         """Whether the output is human-readable rather than JSON."""
         return self.mode is Mode.TABLE
 
+    @property
+    def is_piped(self) -> bool:
+        """Whether a script may read stdout, in which case tables keep their released columns."""
+        return not self.out.is_terminal
+
     # --- data ---------------------------------------------------------------------------------------
 
     def document(self, data: Any) -> None:

@@ -54,12 +54,16 @@ def check(
     counted = () if no_counts else [policy] if policy else sweeps.policy_names()
     impacts = (sweeps.impact(name) for name in counted if name not in failed)
     if session.out.is_table:
-        for one in found:
-            session.out.line(f"{one.policy}: {'error' if one.stops else 'note'}: {one.what}")
-            if one.hint:
-                session.out.line(f"  {one.hint}")
         if not found:
             session.out.line("no problems found" if sweeps.policy_names() else NO_POLICY)
+        elif session.out.is_piped:
+            rows = [[one.policy, "stops it" if one.stops else "note", one.what, one.hint or ""] for one in found]
+            session.out.table(["POLICY", "", "WHAT", "HINT"], rows)
+        else:
+            for one in found:
+                session.out.line(f"{one.policy}: {'error' if one.stops else 'note'}: {one.what}")
+                if one.hint:
+                    session.out.line(f"  {one.hint}")
         for impact in impacts:
             print_impact(session.out, impact)
     else:

@@ -59,7 +59,6 @@ def plan(
     if not session.out.is_table:
         session.out.records((one.as_dict() for one in found), {"impact": impact.as_dict()})
         return 0
-    print_impact(session.out, impact)
     tenants, removable, held = 0, 0, 0
     largest: list[tuple[int, str, Due]] = []
     for one in found:
@@ -70,12 +69,14 @@ def plan(
         for _, _, one in sorted(largest, reverse=True)
     ]
     if rows:
-        head = ["TENANT", f"TO {impact.action.upper()}", "HELD", "BLOCKED"]
+        action = "WOULD GO" if session.out.is_piped else f"TO {impact.action.upper()}"
+        head = ["TENANT", action, "HELD", "BLOCKED"]
         session.out.table(head, rows, right=head[1:])
     session.out.line(
         f"a sweep would {impact.action} {plural(removable, 'row')} of {plural(tenants, 'tenant')} "
         f"and keep {held:,} held; nothing was deleted"
     )
+    print_impact(session.out, impact)
     return 0
 
 
@@ -87,10 +88,12 @@ def run(session: Session, policy: Policy, at: At = None, no_counts: NoCounts = F
     Example: redrive sweep run notes
     """
     sweeps, moment = _sweeps(session), None if at is None else read_instant(at, "at")
-    if session.out.is_table and not no_counts and not any(one.stops for one in sweeps.check(policy)):
-        print_impact(session.out, sweeps.impact(policy, moment))
+    counted = session.out.is_table and not no_counts and not any(one.stops for one in sweeps.check(policy))
+    impact = sweeps.impact(policy, moment) if counted else None
     made = sweeps.run(policy, moment, actor=session.actor)
-    _print_summary(session, made)
+    _print_summary(session, made)  # first, because scripts read the sweep ID from the first line
+    if impact is not None:
+        print_impact(session.out, impact)
     if made.awaits_confirmation:
         return UNCONFIRMED
     if session.out.is_table and made.open:
