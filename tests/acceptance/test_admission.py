@@ -19,6 +19,7 @@ from tests.acceptance.engine_support import make
 from tests.acceptance.postgres_callers import WAYS, application, calling, count, drive, ledger, query
 from tests.acceptance.sql_rig import Ledger, opened, subscribe
 from tests.services.postgres import PostgresServer
+from tests.wording import mentions
 
 from redrive import Conflict, Context, Policy, Redrive
 from redrive.app import JobSpec
@@ -306,7 +307,8 @@ def test_the_command_line_says_when_to_try_again(place: str) -> None:
     event = run("publish", "paid", "1", "--event-id", "1", "-o", "json")
     assert (event.code, event.error["param"], event.error["retry_after_s"]) == (1, "tenant", 5.0)
     told = [ok(*job, "--key", key, "--tenant", "flagged").out.partition(" ")[2].strip() for key in "abb"]
-    assert told[:2] == ["accepted", "accepted over the queue depth limit of tenant flagged"]
+    assert told[0] == "accepted"
+    assert mentions(told[1], "accepted", "queue depth", "tenant flagged")
     assert "nothing was added" in told[2]
     said = " ".join(ok("status").out.split())
     assert "rejected too_much_waiting 3" in said
@@ -319,10 +321,7 @@ def test_a_publish_over_a_ceiling_names_its_destination(place: str) -> None:
         ok("destination", "add", name, "https://example.com/x", "--event-type", "*")
     ok("limit", "set", "--destination", "shop", "--max-waiting", "1", "--when-full", "flag")
     assert ok("publish", "paid", "1", "--event-id", "1", "-o", "json").json["over_ceiling"] == []
-    assert (
-        "2 deliveries, accepted over the queue depth limit of destination shop"
-        in ok("publish", "paid", "1", "--unique").out
-    )
+    assert mentions(ok("publish", "paid", "1", "--unique").out, "2 deliveries", "queue depth", "destination shop")
     over = ok("publish", "paid", "1", "--unique", "-o", "json").json
     assert over["over_ceiling"] == ["destination shop"]
     histories = [ok("delivery", "timeline", one).out for one in over["deliveries"]]

@@ -15,6 +15,7 @@ from tests.acceptance.api_rig import Desk, Person
 from tests.acceptance.console_rig import BUSY, HOUR, INVALID, OK, night
 from tests.acceptance.test_console import link
 from tests.contract.reads_support import START
+from tests.wording import mentions
 
 from redrive import Policy, Redrive
 from redrive.api import Api
@@ -105,7 +106,8 @@ def test_a_refusal_is_in_the_audit(desk: Desk) -> None:
     desk.person("eve", Role.VIEWER).post("/events", 403, events=VALUES["events"])
     (found,) = [one for one in desk.night.app.audit.list().items if one.entry.action == REFUSED]
     assert (found.entry.actor, found.entry.role, found.entry.source) == ("eve", "viewer", "api")
-    assert (found.did, found.change) == ("was refused: POST /api/v1/events", "a viewer cannot use this endpoint")
+    assert mentions(found.did, "refused", "POST /api/v1/events")
+    assert mentions(found.change, "viewer cannot")
 
 
 @pytest.mark.promise("api-mounts")

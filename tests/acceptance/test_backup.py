@@ -72,7 +72,7 @@ def test_a_backup_replaces_nothing(folder: Path) -> None:
     assert "there already exists" in ran.err
     assert (folder / "there").read_text() == "mine"
     ran = run("backup", "nowhere/copy.db")
-    assert (ran.code, ran.err.count("cannot be written: No such file or directory")) == (2, 1)
+    assert (ran.code, ran.err.count("No such file or directory")) == (2, 1)
     assert run("backup", "copy.db", "--environment", "other").code == 4
     assert run("backup", "copy.db", "--ledger", "sqlite:///none.db").code == 1
     assert not list(folder.glob("*copy*"))

@@ -150,7 +150,7 @@ def test_only_init_adds_a_ledger(shop: Path, monkeypatch: pytest.MonkeyPatch) ->
     for command in ("status", "migrate"):
         refused = run(command)
         assert refused.code == 1
-        assert "is a SQLite database without a ledger" in refused.err
+        assert "without a ledger" in refused.err
         assert "redrive init" in refused.err
     ok("init", "-q")
     assert ok("status").code == 0

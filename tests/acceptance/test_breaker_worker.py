@@ -28,6 +28,7 @@ from tests.acceptance.engine_support import (
     until,
     working,
 )
+from tests.wording import mentions
 
 from redrive import Context, Permanent, Policy, Redrive, Retry
 from redrive.app import JobSpec
@@ -104,7 +105,9 @@ def test_effects_that_are_committed_with_their_outcome_count_as_successes(tmp_pa
                 await until(lambda: whats(app)[-1] == "closed")
 
         asyncio.run(main())
-        assert history(app)[-1] == ("closed", "the delivery that tried it succeeded")
+        event, reason = history(app)[-1]
+        assert event == "closed"
+        assert mentions(reason, "trial", "succeeded")
         assert not app.limits.list()
         assert_verified(app)
 

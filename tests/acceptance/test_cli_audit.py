@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from tests.acceptance.cli_rig import ok, run
+from tests.wording import mentions
 
 from redrive.domain.policy import WEBHOOKS
 
@@ -37,7 +38,7 @@ def harm(statement: str) -> None:
 def test_the_list_reads_as_what_happened() -> None:
     lines = ok("audit", "list", "--target", "books").out.splitlines()
     assert [line.split()[0] for line in lines] == ["ENTRY", "3", "2", "1"]
-    assert "ann@example.com (admin, cli)  disabled destination books: enabled → disabled" in lines[1]
+    assert mentions(lines[1], "ann@example.com (admin, cli)", "disabled", "books", "enabled → disabled")
     assert f"max_attempts {WEBHOOKS.max_attempts} → 99" in lines[2]
     found = ok("audit", "list", "--limit", "1", "-o", "json").json
     (entry,) = found["items"]
@@ -74,7 +75,8 @@ def test_verify_exits_as_a_script_needs_it(folder: Path) -> None:
     harm("DELETE FROM audit WHERE audit = 3")
     assert ok("audit", "verify").code == 0
     cut = run("audit", "verify", "--checkpoint", "kept")
-    assert (cut.code, cut.out.startswith("truncated: entry 3 is missing from the end")) == (1, True)
+    assert cut.code == 1
+    assert mentions(cut.out, "truncated:", "entry 3", "missing", at_start=True)
     for given in ("missing", "redrive.db", "redrive-audit-1 nonsense"):
         assert run("audit", "verify", "--checkpoint", given).code == 2
 

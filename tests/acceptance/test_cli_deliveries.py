@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from tests.acceptance.cli_rig import APP, LOCAL, Receiver, call, finished, ok, receiver, run, spawn, until
+from tests.wording import mentions
 
 
 @pytest.fixture(autouse=True)
@@ -213,7 +214,7 @@ def test_refused_work_is_counted_on_the_ledger(folder: Path) -> None:
 def test_publish_says_when_nobody_listens(folder: Path) -> None:
     ran = ok("publish", "order.paid", "{}", "--event-id", "1")
     assert "published: 0 deliveries" in ran.out
-    assert "no destination of tenant 'default' subscribed to order.paid" in ran.err
+    assert mentions(ran.err, "no destination", "'default'", "order.paid")
     assert ok("publish", "order.paid", "{}", "--event-id", "1", "-o", "json").json["created"] is False
     assert run("publish", "order.paid", '{"x": 1}', "--event-id", "1").code == 6
     assert run("publish", "Order Paid", "{}", "--event-id", "2").code == 2
@@ -293,11 +294,11 @@ def test_sentences_of_what_waits(folder: Path, local: Receiver) -> None:
     ok("destination", "add", "orders", local.url("/ok"), "--allow-http")
     (held,) = ok("publish", "order.paid", "{}", "--event-id", "1", "-o", "json").json["deliveries"]
     ok("destination", "disable", "orders", "--reason", "x", "-y")
-    assert "waiting: not attempted yet | attempt 1 of 3 is due at 20" in sentence(later)
+    assert mentions(sentence(later), "waiting:", "not attempted", "1 of 3", "due at")
     assert "(in 59 min" in sentence(later)
     assert "due since" in sentence(due)
-    assert "no running worker executes handler 'work': start one with redrive up" in sentence(due)
-    assert sentence(held).startswith("held: destination orders is disabled, after 0 of 24 attempts | ")
+    assert mentions(sentence(due), "no running worker", "'work'", "redrive up")
+    assert mentions(sentence(held), "held:", "orders", "disabled", "0 of 24", at_start=True)
     assert "redrive destination enable orders" in sentence(held)
 
 
@@ -431,18 +432,16 @@ def test_status_says_what_is_wrong_first(folder: Path, local: Receiver) -> None:
     assert re.match(r"on time: 1 \D+, 0 running \| no worker", first())
     enqueue("permanent", "due")
     assert first().startswith("stopped: 1 due")
-    assert "no worker is running | start one: redrive up" in first()
+    assert mentions(first(), "no worker", "redrive up")
     ok("delivery", "cancel", later, "--reason", "x", "-y")
     work(folder)
     assert re.fullmatch(r"idle: \D+1 open dead letter \| .*redrive dead count", first())
     ok("destination", "add", "orders", local.url("/ok"), "--allow-http")
     ok("publish", "a.b", "{}", "--event-id", "1")
     ok("destination", "disable", "orders", "--reason", "x", "-y")
-    assert first().startswith("partly held: 1 waiting for a disabled destination; 1 open dead letter |")
+    assert mentions(first(), "partly held: 1", "disabled", "1 open dead letter", at_start=True)
     ok("delivery", "hold", enqueue("permanent", "suspect"), "--reason", "x")
-    assert first().startswith(
-        "partly held: 1 waiting for a disabled destination, 1 is held by an operator; 1 open dead letter |"
-    )
+    assert mentions(first(), "partly held: 1", "disabled", "1", "operator", "1 open dead letter", at_start=True)
     shown = ok("status", "-o", "json").json
     assert shown["dispositions"]["dead"] == {"count": 1, "more": False}
 

@@ -15,6 +15,7 @@ from uuid import UUID
 
 import pytest
 from tests.acceptance.cli_rig import command, environment, ok, run
+from tests.wording import mentions
 
 from redrive import Event, Permanent, Redrive
 from redrive.domain.gates import Gate, GateKind
@@ -83,7 +84,8 @@ def test_a_closed_stdin_is_named(folder: Path, arguments: list[str]) -> None:
     ok("init")
     closed = ["sh", "-c", 'exec "$@" <&-', "sh", *command(*arguments)]
     ran = subprocess.run(closed, cwd=folder, env=environment(), capture_output=True, text=True, timeout=60)
-    assert (ran.returncode, "stdin cannot be read: it is closed" in ran.stderr) == (2, True), ran.stderr
+    assert ran.returncode == 2, ran.stderr
+    assert mentions(ran.stderr, "stdin cannot", "closed")
 
 
 @pytest.mark.promise("kubernetes-variables-are-not-ours")
@@ -165,7 +167,7 @@ def test_why_and_status_tell_of_what_is_dead(folder: Path) -> None:
     app.close()
     for asked in (["billing"], ["--tenant", "acme"], ["--handler", "bill"], []):
         said = ok("why", *asked).out
-        assert "3 deliveries are dead, with cause permanent" in said, said
+        assert mentions(said, "3 deliveries", "dead", "permanent"), said
         assert "redrive dead list" in said
         told = ok("why", *asked, "-o", "json").json
         assert (told["code"], [one["code"] for one in told["also"]]) == ("nothing", ["dead"]), "as 0.3.0 said it"

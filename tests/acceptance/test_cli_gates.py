@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.acceptance.cli_rig import environment, ok, run
+from tests.wording import mentions
 
 WHY = ("--reason", "x")
 JOB = ("--allow-unknown", "--default-policy", "-q")
@@ -103,8 +104,8 @@ def test_a_gate_of_a_name_that_was_registered_later_can_be_opened() -> None:
     ok("pause", "--destination", "acme", "--as-is", *WHY)
     ok("limit", "set", "--destination", "acme", "--rate", "1/s")
     acme = add("acme")
-    assert "destination acme (handlers' own) is paused" in ok("status").out
-    assert "destination acme (handlers' own)" in ok("limit", "list").out
+    assert mentions(ok("status").out, "acme (job destination)", "paused")
+    assert "destination acme (job destination)" in ok("limit", "list").out
     ok("limit", "clear", "--destination", "acme")
     ok("resume", "--destination", "acme", *WHY)
     assert paused() == []
@@ -119,7 +120,8 @@ def test_a_gate_of_a_name_that_was_registered_later_can_be_opened() -> None:
     assert paused() == [("destination", acme)], "each can be named"
     ok("resume", *both[0], *WHY)
     refused = run("resume", *both[0], *WHY)
-    assert (refused.code, refused.err.splitlines()[0]) == (1, "error: destination acme is not paused")
+    assert refused.code == 1
+    assert mentions(refused.err, "error:", "destination acme is", "not paused", at_start=True)
 
 
 @pytest.mark.promise("gates-by-name")
@@ -135,7 +137,7 @@ def test_destinations_of_one_name_are_told_apart_wherever_gates_are_listed() -> 
         assert table.count(called) == 1
         assert f"{called}is paused by" in status
     again = run("pause", "--destination", "dok", "--tenant", "two", *WHY)
-    assert again.err.startswith("error: destination dok of tenant two is already paused")
+    assert mentions(again.err, "error:", "dok of tenant two", "already paused", at_start=True)
 
 
 @pytest.mark.promise("gates-by-name")

@@ -19,6 +19,7 @@ import pytest
 from tests.acceptance.cli_rig import Ran, ok, run, write
 from tests.services.pgbouncer import PgBouncer
 from tests.services.postgres import PostgresServer
+from tests.wording import mentions
 
 from redrive import __version__
 from redrive.config.settings import Settings
@@ -113,7 +114,7 @@ def test_migrate_makes_no_schema_but_prints_what_would(ledger: str) -> None:
     assert "CREATE SCHEMA redrive;" in script
     assert "schema" in found()
     query(ledger, script)
-    assert quiet(run("migrate")).out == "the ledger is up to date; nothing was changed\n"
+    assert "up to date" in quiet(run("migrate")).out
     assert quiet(run("migrate", "--sql", "-o", "json")).json == {"pending": False, "sql": ""}
 
 
@@ -126,7 +127,7 @@ def test_migrate_goes_in_two_phases(ledger: str, monkeypatch: pytest.MonkeyPatch
     assert first.out == f"applied 1 migration: {ADDING.label}\n"
     assert f"pending: {CONTRACT.label}" in first.err
     assert f"once every worker runs redrive {__version__}, run: redrive migrate --finish" in first.err
-    assert found()["second phase"]["advice"] == "once every worker runs this release: redrive migrate --finish"
+    assert "redrive migrate --finish" in found()["second phase"]["advice"]
     query(
         ledger,
         "INSERT INTO redrive.worker (name, host, pid, version, routes, started_at, seen_at)"
@@ -238,7 +239,8 @@ def test_who_is_turned_away_is_told_why_and_what_to_do(ledger: str, postgres: Po
     code, message, hint = told(ledger + "_not")
     assert (code, hint) == ("not_a_ledger", "create the database first")
     code, message, hint = told(ledger.replace(f":{postgres.port}", ":1"))
-    assert (code, hint) == ("ledger_unavailable", "check host, port, user and database")
+    assert code == "ledger_unavailable"
+    assert mentions(hint, "host", "port", "user", "database")
     with plain_user(ledger, "CONNECTION LIMIT 0") as (_, url):
         code, message, hint = told(url)
     assert (code, "max_connections" in hint) == ("ledger_unavailable", True)

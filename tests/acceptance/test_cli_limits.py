@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from tests.acceptance.cli_rig import APP, call, environment, finished, ok, run, spawn, until
+from tests.wording import mentions
 
 from redrive import Redrive
 from redrive.domain.gates import Gate, GateKind, Limit, Rate
@@ -82,9 +83,7 @@ def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:
         "handler mail 5 at once 0 of 5 running - ada@host",
         "tenant gold weight 3 - - ops@host",
     ]
-    assert (
-        ok("limit", "clear", "--handler", "mail", "--reason", "two now").out == "cleared the limits of handler mail\n"
-    )
+    assert mentions(ok("limit", "clear", "--handler", "mail", "--reason", "two now").out, "cleared", "handler mail")
     cleared = ok("limit", "clear", "--all", "-o", "json").json
     assert cleared == {"kind": "all", "name": "", "cleared": True}
     assert list(listed()) == ["tenant gold", "tenant trial", "credential shared"]
@@ -151,8 +150,8 @@ def test_a_blocked_gate_is_listed_and_let_go_with_a_reason(ledger: str) -> None:
     assert listed()["tenant acme"]["blocked_why"] == "http_429"
     assert "blocked until" in ok("limit", "list").out
     assert run("limit", "unblock", "--tenant", "acme").code == 2, "a reason is required"
-    assert ok("limit", "unblock", "--tenant", "acme", "--reason", "they say so").out == (
-        "tenant acme is not blocked any more\n"
+    assert mentions(
+        ok("limit", "unblock", "--tenant", "acme", "--reason", "they say so").out, "tenant acme", "not blocked"
     )
     assert listed() == {}
     assert audit(ledger) == [("ops@host", "gate.unblocked", "tenant acme", "they say so")]

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from tests.acceptance.cli_rig import APP, finished, ok, run, spawn, until
 from tests.acceptance.console_rig import HOUR, UNSURE, night
+from tests.wording import mentions
 
 from redrive import Policy
 
@@ -56,7 +57,7 @@ def state(delivery: str) -> str:
 def test_pause_and_resume_around_a_worker(folder: Path) -> None:
     paused, free = enqueue("a"), enqueue("b", "--tenant", "other")
     said = ok("pause", "--tenant", "default", "--reason", "maintenance", "--for", "2h", "--actor", "ada")
-    assert "tenant default is paused by ada since" in said.out
+    assert mentions(said.out, "tenant default", "paused", "ada")
     assert "until" in said.out
     assert "maintenance" in said.out
     with worker(folder):
@@ -89,8 +90,8 @@ def test_every_face_shows_a_pause(folder: Path) -> None:
     }
     assert pause["paused_at"] == made["paused_at"]
     text = ok("status").out
-    assert "tenant default is paused by ada since" in text
-    assert "until resumed: why not; expiry is suspended" in text
+    assert mentions(text, "tenant default", "paused", "ada")
+    assert mentions(text, "until resumed", "why not", "suspended")
 
     items = {item["id"]: item["paused"] for item in ok("delivery", "list", "-o", "json").json["items"]}
     assert items == {delivery: True, other: False}
@@ -101,7 +102,7 @@ def test_every_face_shows_a_pause(folder: Path) -> None:
     shown = ok("delivery", "show", delivery, "-o", "json").json
     assert shown["paused"] is True
     assert [one["reason"] for one in shown["pauses"]] == ["why not"]
-    assert "paused: tenant default is paused by ada since" in shown["explanation"]
+    assert mentions(shown["explanation"], "paused:", "tenant default", "ada")
     assert "does not expire" in shown["explanation"]
     facts = ok("delivery", "show", delivery).out
     assert "paused by ada" in facts
@@ -138,7 +139,8 @@ def test_faces_call_a_destination_by_its_name(folder: Path) -> None:
     orders = ("--destination", "orders", "--tenant", "acme")
     ok("destination", "add", "orders", "https://example.com/x", "--tenant", "acme")
     failed = run("resume", *orders, "--reason", "x")
-    assert (failed.code, failed.err.splitlines()[0]) == (1, "error: destination orders is not paused")
+    assert failed.code == 1
+    assert mentions(failed.err, "error:", "destination orders", "not paused", at_start=True)
     ok("publish", "order.paid", "{}", "--event-id", "a", "--tenant", "acme")
     (item,) = ok("delivery", "list", "-o", "json").json["items"]
     ok("pause", *orders, "--reason", "x")
@@ -196,7 +198,8 @@ def test_of_doubts_the_gate_is_asked_that_is_paused(folder: Path) -> None:
     assert "is not known" in ok("resume", *orders, "--dry-run").out
     assert "is not known" in ok("resume", *orders, "--reason", "there").out
     nothing = run("resume", *orders, "--dry-run")
-    assert (nothing.code, nothing.err.splitlines()[0]) == (1, "error: destination orders is not paused")
+    assert nothing.code == 1
+    assert mentions(nothing.err, "error:", "destination orders", "not paused", at_start=True)
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.acceptance.cli_rig import APP, LOCAL, call, ok, receiver, run
+from tests.wording import mentions
 
 JOBS = ("--app", "shop:app")
 KNOWN = ("--allow-unknown", "--default-policy")
@@ -55,7 +56,7 @@ def test_the_verbs_do_on_a_server_what_they_do_on_a_file(ledger: str, tmp_path: 
         ok("worker", *JOBS, "--burst")
         assert dispositions() == {"waiting": 2, "delivered": 1, "no_op": 1, "dead": 2}
         status = ok("status")
-        assert status.out.startswith("partly held: 1 waiting for a disabled destination; 2 open dead letters")
+        assert mentions(status.out, "partly held: 1", "disabled", "2 open dead letters", at_start=True)
         assert "6 in total" in status.out
         assert "1 conflict\n" in status.out
 

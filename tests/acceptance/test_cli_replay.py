@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from tests.acceptance.cli_rig import call, ok, run, spawn
 from tests.acceptance.console_rig import HOUR, INVALID, night
+from tests.wording import mentions
 
 from redrive import Permanent, Policy, Redrive, WorkerSettings
 from redrive.errors import Forbidden
@@ -80,7 +81,7 @@ def test_what_died_is_delivered_once_the_cause_is_mended(shop: Path) -> None:
     with worker(shop):
         how = ("--reason", "new secret", "--rate", "100/s", "--yes", "--wait", "30s")
         done = call("replay", *ACCOUNTING, *how, cwd=shop)
-    assert "12 selected = 12 delivered + 0 failed again + 0 skipped + 0 under way + 0 to go" in done.out
+    assert mentions(done.out, "12 selected", "12 delivered", "0 failed", "0 skipped", "0 in progress", "0 remaining")
     assert done.code == 0
     assert len(set(effects(shop))) == len(effects(shop)) == 12
     assert "nothing would be replayed" in ok("replay", *ACCOUNTING).out
@@ -108,7 +109,8 @@ def test_one_delivery_by_its_id_and_what_cannot_be_chosen(shop: Path) -> None:
     released = run("replay", letters[0]["delivery"], "--reason", "looked at", "--yes", "--wait", "0s", "-o", "json")
     assert (released.code, released.json["selected"], released.json["under_way"]) == (8, 1, 1)
     refused = run("replay", letters[0]["delivery"], "--reason", "looked at")
-    assert (refused.code, "left out: 1 that are still waiting" in refused.err) == (5, True)
+    assert refused.code == 5
+    assert mentions(refused.err, "excluded: 1", "waiting")
     assert "(did you mean accounting?)" in ok("dead", "list", "--destination", "acounting").err
     assert "(did you mean bill?)" in ok("dead", "count", "--handler", "bil").err
     assert "did you mean accounting?" in run("replay", "--destination", "acounting", "--reason", "new secret").err
@@ -129,7 +131,7 @@ def test_one_plans_another_approves_and_a_third_sees_why_it_halted_itself(shop: 
     redrive = planned.json["id"]
     sample = planned.json["shown"]["sample"]
     for table in (looked_at, ok("plan", "show", redrive).out):
-        assert [line[:30] for line in table.splitlines() if "safe: it has not taken effect" in line] == sample
+        assert [line[:30] for line in table.splitlines() if " safe: " in line] == sample
     assert re.search(r"dead-lettered +2\S+ \S+Z to 2\S+ \S+Z", table)
     assert ok("plan", "items", redrive).out.count(" safe ") == 12
     assert "awaits approval" in ok("plan", "list").out
@@ -141,7 +143,7 @@ def test_one_plans_another_approves_and_a_third_sees_why_it_halted_itself(shop: 
     ok("release", "start", redrive, "--actor", "ada")
     with worker(shop):
         watched = call("release", "watch", redrive, "--wait", "30s", cwd=shop)
-    assert "12 selected = 11 delivered + 1 failed again + 0 skipped + 0 under way + 0 to go" in watched.out
+    assert mentions(watched.out, "12 selected", "11 delivered", "1 failed", "0 skipped", "0 in progress", "0 remaining")
     assert watched.code == run("release", "report", redrive).code == 5
     (letter,) = ok("dead", "list", "-o", "json").json["items"]
     assert letter["generation"] == 1
@@ -160,7 +162,7 @@ def test_a_release_is_halted_slowed_and_ended(shop: Path) -> None:
     (one, *_) = (item["delivery"] for item in ok("plan", "items", redrive, "-o", "json").json["items"])
     assert redrive in ok("release", "halt", "--all", "--reason", "wrong one").err
     told = ok("delivery", "timeline", one, "-o", "json").json["explanation"]
-    assert f"{redrive} is halted: wrong one); for details: redrive why {one}" in told
+    assert mentions(told, f"{redrive}", "halted", "wrong one", f"redrive why {one}")
     assert "resume the replay" in ok("why", one).out
     assert "halted by" in run("release", "report", redrive).err
     assert "is faster than" in run("release", "resume", redrive, "--reason", "right after all", "--rate", "1000/s").err
@@ -199,7 +201,7 @@ def test_nothing_begins_any_more_within_a_second_of_a_halt(shop: Path) -> None:
 def test_what_is_not_to_come_back_is_closed_with_a_reason(shop: Path) -> None:
     first, second, *_ = (letter["delivery"] for letter in ok("dead", "list", "-o", "json").json["items"])
     assert "--reason" in run("dead", "discard", first).err
-    assert "for example: redrive dead discard dlv_..." in run("dead", "discard", "--reason", "test data").err
+    assert "redrive dead discard dlv_..." in run("dead", "discard", "--reason", "test data").err
     assert run("dead", "discard", first, "--reason", "test data").code == 3  # nobody is there to be asked
     assert "discarded 1 dead letter" in ok("dead", "discard", first, "--reason", "test data", "--yes").err
     with Redrive() as app:
@@ -212,7 +214,7 @@ def test_what_is_not_to_come_back_is_closed_with_a_reason(shop: Path) -> None:
     assert "11 dead letters as already applied" in ok("dead", "discard", *ACCOUNTING, *confirmed).err
     assert ok("dead", "count", "-o", "json").json["total"] == 0
     assert "without another attempt: test data" in ok("delivery", "timeline", first).out
-    assert "it took effect: they have all of them" in ok("delivery", "timeline", second).out
+    assert mentions(ok("delivery", "timeline", second).out, "took effect", "they have all of them")
     assert "nothing would be replayed" in ok("replay", *ACCOUNTING).out
     assert run("replay", first, "--reason", "after all").code == 5
 
@@ -248,7 +250,7 @@ def test_a_script_sends_nothing_again_that_nobody_has_mended(shop: Path) -> None
     refused = run(*again)
     assert refused.code != 0
     said = " ".join(refused.err.split())
-    assert re.search("12 of these .*failed again.* accounting has changed", said)
+    assert re.search("12 of .*failed again.* accounting.* changed", said)
     plan = ok("plan", "create", *ACCOUNTING, "--reason", "perhaps now", "-o", "json").json["id"]
     assert "failed again" in " ".join(run("release", "start", plan).err.split())
     with Redrive() as app:

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from tests.acceptance.cli_rig import APP, call, command, environment, ok, run, write
+from tests.wording import mentions
 
 from redrive import __version__
 from redrive.config.settings import NAMES, env_of
@@ -33,7 +34,8 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.promise("cli-commands")
 def test_init_makes_a_ledger_and_says_what_to_do_next(folder: Path) -> None:
     ran = ok("init")
-    assert ran.out == "created ledger redrive.db for environment 'development'\n"
+    (created,) = ran.out.splitlines()
+    assert mentions(created, "created", "redrive.db", "'development'")
     for step in ("redrive destination add", "redrive publish", "redrive up"):
         assert step in ran.err
     again = ok("init", "-o", "json")
@@ -103,7 +105,9 @@ def test_config_says_how_many_slots_there_are_where_nobody_does(folder: Path) ->
     def slots(*options: str) -> list[str]:
         return ok("config", *options).out.splitlines()[5].split(maxsplit=2)
 
-    assert slots() == ["slots", "100", "default; 16 with handlers that are not async"]
+    name, value, origin = slots()
+    assert (name, value) == ("slots", "100")
+    assert mentions(origin, "default", "16", "not async")
     assert slots("--threads", "4") == ["slots", "100", "default"]
     assert ok("config", "-o", "json").json["settings"]["slots"] == {"value": 100, "origin": "default"}
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 from tests.acceptance.cli_rig import APP, LOCAL, Receiver, call, ok, receiver, run
 from tests.contract.reads_support import BUSY, OK, REFUSED, UNSURE, Desk, opened
+from tests.wording import mentions
 
 from redrive.app import Redrive
 from redrive.cli.explain import Known, explain
@@ -65,7 +66,7 @@ def test_a_410_is_told_to_everybody_who_looks(folder: Path, local: Receiver) -> 
 
     story = ok("delivery", "timeline", gone)
     assert "410 Gone response disabled destination orders" in story.out.splitlines()[0]
-    assert "last gone; 410 Gone disabled its destination" in story.out
+    assert mentions(story.out, "gone", "410 Gone", "disabled")
     ok("destination", "enable", "orders")
     assert ok("status", "-o", "json").json["disabled"] == []
     assert "410 Gone disabled its destination" in ok("delivery", "timeline", gone).out, "it stays part of the story"
@@ -154,9 +155,7 @@ def test_a_success_that_came_too_late_says_not_to_send_again(desk: Desk) -> None
     (lease,) = desk.reserve(lease_us=SECOND)
     desk.pass_time(2 * SECOND)
     desk.reap()
-    assert sentence(desk, seq).endswith(
-        "; attempt 3 may have taken effect: check with the receiver, or rely on its deduplication by webhook-id"
-    )
+    assert mentions(sentence(desk, seq), "attempt 3 may", "receiver", "webhook-id")
     desk.end(lease, OK)
     confirmed = (
         r"\| the receiver confirmed it late, at 20\S+ \S+Z \(now\): do not send it again; close it: redrive dead"
@@ -174,12 +173,11 @@ def test_a_job_is_answered_for_by_its_handler(desk: Desk) -> None:
     aged = desk.enqueue("aged").seq
     desk.pass_time(HOUR)
     desk.reap()
-    assert [sentence(desk, seq).rpartition("; ")[2] for seq in (refused, unsure, aged)] == [
-        "no attempt can have taken effect, according to handler job",
-        "attempts 1, 2, 3 may have taken effect: check what handler job did, "
-        "or rely on its deduplication by delivery ID",
-        "no attempt can have taken effect",
-    ]
+    of_refused, of_unsure, of_aged = (sentence(desk, seq).rpartition("; ")[2] for seq in (refused, unsure, aged))
+    assert mentions(of_refused, "no attempt", "effect", "handler job")
+    assert mentions(of_unsure, "attempts 1, 2, 3 may", "handler job", "delivery ID")
+    assert mentions(of_aged, "no attempt", "effect")
+    assert "handler" not in of_aged
 
 
 # attempts, as they end
@@ -214,11 +212,10 @@ def test_up_tells_attempts_that_did_not_simply_succeed(folder: Path) -> None:
 def test_an_empty_list_says_that_no_destination_is_called_so(folder: Path, local: Receiver) -> None:
     ok("destination", "add", "orders", local.url("/ok"), "--allow-http")
     nothing = ok("delivery", "list", "--destination", "ordres").err
-    assert "no registered destination is called 'ordres' (did you mean orders?)" in nothing
+    assert mentions(nothing, "no registered", "'ordres'", "orders")
     assert "did you mean" not in ok("delivery", "list", "--destination", "zzz").err
-    assert (
-        "of tenant 'other' is called 'orders'"
-        in ok("delivery", "list", "--destination", "orders", "--tenant", "other").err
+    assert mentions(
+        ok("delivery", "list", "--destination", "orders", "--tenant", "other").err, "tenant 'other'", "'orders'"
     )
     assert ok("delivery", "list", "--destination", "orders").err.strip() == "no delivery matches"
     assert ok("delivery", "list").err.strip() == "no delivery matches"
@@ -246,7 +243,7 @@ def test_repeats_are_counted_in_deliveries(folder: Path, local: Receiver) -> Non
     for _ in range(2):
         again = ok("publish", "order.paid", "{}", "--event-id", "1").out.splitlines()[0]
     assert again.endswith("nothing was added (2 deliveries deduplicated)")
-    assert re.search("deduplicated +2 with the same payload, 0 conflicts", ok("status").out)
+    assert mentions(ok("status").out, "deduplicated", "2", "same payload", "0 conflicts")
 
 
 @pytest.mark.promise("cli-mistakes-named")

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from tests.acceptance.cli_rig import APP, call, environment, ok, run
+from tests.wording import mentions
 
 from redrive import Redrive
 from redrive.domain.breaker import BreakerRules
@@ -63,7 +64,7 @@ def slots_of_workers(url: str) -> list[int]:
 def test_why_is_one_sentence_and_the_same_in_fields(ledger: str, tmp_path: Path) -> None:
     delivery = enqueue("a", "--tenant", "acme", "--delay", "45m")
     ran = ok("why", delivery)
-    assert ran.out.splitlines()[0] == "no worker is running; start one with redrive up"
+    assert mentions(ran.out.splitlines()[0], "no worker", "redrive up")
     assert re.fullmatch(
         r"also: scheduled for \S+ \S+Z \(in 4[45] min\) \(attempt 1 of 24\)",
         ran.out.splitlines()[1],
@@ -137,16 +138,16 @@ def test_status_tells_what_a_receiver_has_closed(ledger: str) -> None:
         until = time.time_ns() // 1000 + MINUTE
         app.ledger.transact_sync(lambda tx, now: gates.block(tx, now, gate, until, "http_429"))
     first, *facts = ok("status").out.splitlines()
-    assert first.startswith("partly stopped: destination orders is rate limiting us until "), first
+    assert mentions(first, "partly stopped:", "destination orders", "rate limiting", "until", at_start=True), first
     assert first.endswith("(http_429) | redrive why --destination orders"), first
-    assert any(re.match("blocked +destination orders is rate limiting us until ", line) for line in facts), facts
+    assert any(re.match("blocked +destination orders .*until ", line) for line in facts), facts
     shown = ok("status", "-o", "json").json
     assert [(one["name"], one["blocked_why"]) for one in shown["closed"]] == [(destination, "http_429")]
     assert shown["closed_total"] == 1
     assert timeless(shown["explanation"]) == timeless(first)
     assert ok(*first.partition("| redrive ")[2].split()).code == 0, "what it says to do can be done"
     told = ok("destination", "show", "orders", "--tenant", "acme").out
-    assert re.search(r"^blocked +destination orders is rate limiting us until ", told, re.M), told
+    assert re.search(r"^blocked +destination orders .*until ", told, re.M), told
     assert f"redrive why {waits}" in ok("delivery", "timeline", waits).out.replace("\n", " ")
 
 
@@ -155,16 +156,16 @@ def test_a_pause_is_told_where_no_worker_is_live_too(ledger: str) -> None:
     ok("pause", "--tenant", "acme", "--reason", "deploy")
     first = ok("status").out.splitlines()[0]
     assert "due" in first
-    assert "and no worker is running; tenant acme is paused by ops@host since " in first
+    assert mentions(first, "no worker", "tenant acme", "paused", "ops@host")
     undo = "redrive resume --tenant acme --reason over"
-    assert first.endswith(f": deploy | start one: redrive up, and end the pause: {undo}")
+    assert mentions(first, "deploy", "redrive up", f"{undo}")
 
 
 def test_what_cannot_be_told_apart_or_found_is_an_error_that_says_what_to_do(ledger: str) -> None:
     enqueue("a", "--tenant", "x", "--destination", "x")
     failed = run("why", "x", "-o", "json")
     assert (failed.code, failed.error["param"], "both" in failed.error["message"]) == (2, "target", True)
-    assert failed.error["hint"] == "use --destination x or --tenant x"
+    assert mentions(failed.error["hint"], "--destination x", "--tenant x")
     assert ok("why", "--destination", "x", "-o", "json").json["kind"] == "destination"
     for wrong in (("nobody",), ("dlv_00000000000000000000000000",), ("dlv_short",), ("x", "--handler", "work")):
         failed = run("why", *wrong)

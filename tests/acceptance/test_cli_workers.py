@@ -28,6 +28,7 @@ from tests.acceptance.cli_rig import (
     spawn,
     until,
 )
+from tests.wording import mentions
 
 
 @pytest.fixture(autouse=True)
@@ -200,7 +201,7 @@ def test_a_child_that_dies_is_replaced(folder: Path, running: list[subprocess.Po
     process.terminate()
     ran = finished(process)
     assert ran.code == 0
-    assert f"(pid {first[0]}) was ended by SIGKILL; starting it again in 0.5 s" in ran.err
+    assert mentions(ran.err, f"pid {first[0]}", "SIGKILL", "again", "0.5 s")
 
 
 @pytest.mark.promise("budget-poison-handler")

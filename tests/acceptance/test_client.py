@@ -117,7 +117,7 @@ def test_a_program_brings_nothing_back_twice_that_nobody_has_mended(here: Night,
         with pytest.raises(Conflict, match="1 of these"):
             ada.plans.create(chosen, reason="perhaps now", start=True)
         plan = ada.plans.create(chosen, reason="perhaps now")
-        with pytest.raises(Conflict, match="no evidence that hooks has changed since"):
+        with pytest.raises(Conflict, match=r"no evidence.* hooks "):
             ada.releases.start(plan.id)
         assert ada.releases.start(plan.id, attended=True).state == "releasing"
 
@@ -158,7 +158,7 @@ def test_a_destinations_name_is_of_the_tokens_own_tenant(here: Night, address: s
         assert own.destinations.get("hooks").tenant == "acme"
         assert own.destinations.disable("portal", reason="moving") == 0
         assert far.destinations.get("hooks").tenant == "default"
-        with pytest.raises(NotFound, match="tenant 'default' has no destination 'portal'"):
+        with pytest.raises(NotFound, match=r"'default'.* no destination 'portal'"):
             far.destinations.enable("portal")
         assert not far.destinations.get("portal", tenant="acme").enabled
         changed = replace(far.destinations.get(portal).settings, event_types=("order.*",))

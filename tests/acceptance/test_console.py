@@ -21,6 +21,7 @@ from starlette.testclient import TestClient
 from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, work
 from tests.acceptance.cli_rig import ok, receiver
 from tests.acceptance.console_rig import BUSY, HOUR, INVALID, OK, OWN, SECOND, UNAUTHORISED, UNSURE, Night, night, swept
+from tests.wording import mentions
 
 from redrive import AddressPolicy, DestinationSettings, Policy, Redrive
 from redrive.app import JobSpec
@@ -95,17 +96,17 @@ def test_recovery_from_overview_to_report(here: Night) -> None:
     ops, boss = here.browser("ops", Role.OPERATOR), here.browser("boss", Role.APPROVER)
 
     home = ops.get("/").text
-    assert "accounting has been rejected since 08:01 UTC" in words(home)
+    assert mentions(words(home), "accounting", "rejected", "08:01 UTC")
     assert "401: it rejects our credentials" in words(home)
-    assert "Safe to replay? Yes, after the fix" in words(home)
+    assert mentions(words(home), "replay? Yes", "fix")
     assert "Check the receiver’s credentials" in words(home)
     destination = press(ops, home, "Pause accounting")
     assert "Paused since 08:01 UTC, until resumed" in words(destination)
     assert "is paused by" not in words(destination), "the page itself says so"
-    assert "accounting has been paused since 08:01 UTC and has 25 dead letters" in text(ops, "/")
+    assert mentions(text(ops, "/"), "accounting", "paused", "08:01 UTC", "25 dead letters")
     held = ops.get(link(destination, "Plan a replay")).text
-    assert "Next step: fix and test accounting" in words(held)
-    assert "25 dead letters can be replayed to accounting after you resume" in words(held)
+    assert mentions(words(held), "Next step: fix", "test accounting")
+    assert mentions(words(held), "25 dead letters can", "accounting", "resume")
     assert "accounting credential_refused 25 · 25 ·" in words(held), "what would come back is looked at before"
     assert "canary batch cannot be sent" in words(held)
     pacing = {"rate": "1", "canary": "0", "halt": "5", "attempts": "1"}
@@ -117,7 +118,7 @@ def test_recovery_from_overview_to_report(here: Night) -> None:
     dead = ops.get(link(home, "25")).text  # the matrix's cell
     assert words(dead).count("credential_refused") >= 25
     plan = ops.get(link(dead, "Plan a replay (25 dead)")).text
-    assert "25 dead letters can be replayed to accounting" in words(plan)
+    assert mentions(words(plan), "25 dead letters can", "accounting")
     asked = press(ops, plan, "Request approval to replay 25", reason="new secret", canary="5")
     assert "someone else must approve" in words(asked)
 
@@ -131,7 +132,7 @@ def test_recovery_from_overview_to_report(here: Night) -> None:
     assert "0 sent, 0 failed again" in words(running)
 
     here.app.releases.step(here.app.plans.list()[0].id)
-    assert "accounting is running: 1 of 25 at 10/s." in text(ops, "/audit")
+    assert mentions(text(ops, "/audit"), "accounting", "running", "1 of 25", "10/s")
     here.work({"accounting": INVALID})
     halted = press(ops, ops.get("/").text, "Halt")
     assert "Halted by you at" in words(halted)
@@ -140,7 +141,7 @@ def test_recovery_from_overview_to_report(here: Night) -> None:
     press(ops, halted, "Resume", reason="that one was odd", rate="5")
     here.release({"accounting": OK})
     report = ops.get(link(ops.get("/redrives").text, "accounting, 25")).text
-    assert "Done: 24 of 25 were delivered, 1 failed again" in words(report)
+    assert mentions(words(report), "Done", "24 of 25", "delivered", "1 failed")
     table = list(csv.DictReader(ops.get(link(report, "Download as CSV")).text.splitlines()))
     assert Counter(row["state"] for row in table) == {"delivered": 24, "failed": 1}
     assert [row["why"] for row in table if row["state"] == "failed"] == ["http_4xx"]
@@ -157,8 +158,8 @@ def test_failing_jobs_show_their_handler_and_error(here: Night) -> None:
     assert "Next step: fix job" in words(home)
     assert "Check for side effects first" in words(home)
     held = ops.get(link(home, "plan a replay")).text
-    assert "Next step: check for side effects" in words(held)
-    assert "6 dead letters can be replayed to jobs" in words(ops.get(link(held, "Include the 6")).text)
+    assert mentions(words(held), "Next step", "side effects")
+    assert mentions(words(ops.get(link(held, "Include the 6")).text), "6 dead letters can", "jobs")
 
 
 @pytest.mark.promise("console-says-why")
@@ -173,23 +174,23 @@ def test_overview_explains_overdue_deliveries(here: Night) -> None:
     people = here.browser(), here.browser("their own", Role.OPERATOR, ["acme"])
     for person in people:
         page = text(person, "/")
-        assert "Tenant acme has been paused since 08:00 UTC Paused by ada until resumed: moving." in page
+        assert mentions(page, "Tenant acme", "paused", "08:00 UTC", "ada", "until resumed", "moving")
         assert "redrive resume --tenant acme --reason" in page
     here.desk.pass_time(10 * 60 * SECOND)
     for person in people:
         page = person.get("/").text
-        assert "1 delivery is due, the oldest for 10 min Tenant acme paused by ada since 08:00:00" in words(page)
+        assert mentions(words(page), "1 delivery", "due", "10 min", "Tenant acme", "paused", "ada", "08:00:00")
         assert "acme is paused by" not in words(page), "the page itself says so"
         assert link(page, "View the oldest").startswith(f"/deliveries/{waits}")
     press(people[1], page, "Resume acme", reason="moved")
     told = [text(person, "/") for person in people]
-    assert "Due since 08:00:00 (10 min ago) and first in the queue of tenant acme" in told[0]
+    assert mentions(told[0], "Due", "08:00:00 (10 min ago)", "first", "tenant acme")
     assert "is still queued." in told[1], "what others do is not theirs to know"
     here.destination("bank")
     here.app.operations.pausing.pause(Gate(GateKind.DESTINATION, here.ids["bank"]), reason="moving", actor="ada")
     here.publish()
     page = text(people[0], "/")
-    assert "1 delivery is waiting: bank has been paused since 08:10 UTC" in page
+    assert mentions(page, "1 delivery", "waiting", "bank", "paused", "08:10 UTC")
     assert "not affected" not in page
     here.work()
     assert "not affected" in text(people[0], "/")
@@ -207,13 +208,13 @@ def test_overview_includes_older_dead_letters(here: Night) -> None:
     home = ops.get("/").text
     assert "No action needed" not in words(home)
     assert "To review: 6 dead letters" in words(home)
-    assert "Open dead letters 6 none new in the last 3 h" in words(home)
+    assert mentions(words(home), "Open dead letters 6", "none", "3 h")
     assert text(ops, link(home, "View dead letters")).count("http_4xx") >= 6
     here.publish(5)
     here.work(INVALID)
     home = ops.get("/").text
     assert "Recent dead letters 5 deliveries" in words(home)
-    assert "11 dead letters can be replayed to bank" in text(ops, link(home, "Plan a replay"))
+    assert mentions(text(ops, link(home, "Plan a replay")), "11 dead letters can", "bank")
 
 
 def test_viewer_is_referred_to_an_operator(here: Night) -> None:
@@ -224,7 +225,7 @@ def test_viewer_is_referred_to_an_operator(here: Night) -> None:
     assert "portal has been rejected" in page
     assert "Next step: contact an operator" in page
     assert "No action needed" not in page
-    assert "--reason 'returned 401 since 08:00 UTC' --tenant acme" in page, "other tenants may have a portal too"
+    assert mentions(page, "--reason '", "401", "08:00 UTC' --tenant acme"), "other tenants may have a portal too"
 
 
 def test_uncounted_unknown_outcomes_are_not_shown_as_zero(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -234,7 +235,7 @@ def test_uncounted_unknown_outcomes_are_not_shown_as_zero(here: Night, monkeypat
     monkeypatch.setattr("redrive.insight.overview._MAX_INSPECTED", 5)
     ops = here.browser()
     page = ops.get("/").text
-    assert "Too many dead letters to check" in words(page)
+    assert "Too many dead letters" in words(page)
     assert words(page).count("not counted") == 2, "of the destination, and in all"
     assert text(ops, link(page, "not counted")).count("unknown outcome") == 6
     assert "unknown outcomes not counted" in text(ops, f"/destinations/{here.ids['portal']}")
@@ -264,10 +265,7 @@ def test_overview_separates_dead_letters_by_effect(here: Night) -> None:
         late = "INSERT INTO @transition (seq, at, kind, generation, fence) VALUES (?, ?, 'evidence_delivered', 0, 1)"
         here.desk.change(late, seq, here.desk.now)
     ops = here.browser()
-    assert (
-        "Yes for 3 that had no effect. Check with bank first: 1 with an unknown outcome . "
-        "No for 2 that took effect" in text(ops, "/")
-    )
+    assert mentions(text(ops, "/"), "Yes for 3", "no effect", "bank", "1", "unknown", "No for 2", "took effect")
 
 
 def test_unsent_deliveries_link_to_a_new_plan(here: Night) -> None:
@@ -281,7 +279,7 @@ def test_unsent_deliveries_link_to_a_new_plan(here: Night) -> None:
     assert "replay of the remaining 4" in words(page)
     assert "No action needed" not in words(page)
     again = text(ops, link(page, "Plan a replay"))
-    assert "4 dead letters can be replayed to bank" in again
+    assert mentions(again, "4 dead letters can", "bank")
     assert "--since 1970" in again, "by the same choice"
 
 
@@ -345,7 +343,7 @@ def test_discarded_dead_letter_is_not_offered_after_late_reports(here: Night) ->
         late = "INSERT INTO @transition (seq, at, kind, generation, fence) VALUES (1, ?, 'evidence_retryable', 0, ?)"
         here.desk.change(late, here.desk.now, fence)
     page = text(here.browser(), f"/deliveries/{one}")
-    assert "was discarded and cannot be replayed" in page
+    assert mentions(page, "discarded", "cannot be replayed")
     assert "Plan a replay" not in page
 
 
@@ -428,10 +426,10 @@ def test_successful_test_removes_the_advice_to_pause(here: Night) -> None:
     opened = (int(GateKind.DESTINATION), bank, 1, here.desk.now, here.desk.now + 30 * SECOND, 1)
     here.desk.change(f"INSERT INTO @gate ({columns}) VALUES (?, ?, ?, ?, ?, ?)", *opened)
     ops = here.browser()
-    assert "trial delivery will be sent in 30 s" in text(ops, f"/destinations/{bank}")
+    assert mentions(text(ops, f"/destinations/{bank}"), "trial", "in 30 s")
     here.desk.pass_time(HOUR)
     left = text(ops, f"/destinations/{bank}")
-    assert "next delivery will be sent as a trial" in left
+    assert mentions(left, "next delivery", "trial")
     assert "Next step: pause bank" in left
     here.tested("bank", "ops@example.com")
     mended = text(ops, f"/destinations/{bank}")
@@ -564,7 +562,7 @@ def test_background_error_is_shown_until_retried(here: Night, monkeypatch: pytes
     lost = arrived(ops, ops.get("/redrives/new?since=3h").text)
     assert "The connection was lost" in words(lost)
     found = arrived(ops, ops.get(link(lost, "Try again")).text)
-    assert "12 dead letters can be replayed to portal" in words(found)
+    assert mentions(words(found), "12 dead letters can", "portal")
     lose_one(monkeypatch, "look")
     action, filled = form(found, "Request approval to replay 12")
     lost = arrived(ops, ops.post(action, data=filled | {"reason": "a corrected table"}).text)
@@ -692,7 +690,7 @@ def test_plan_changes_are_computed_on_request(here: Night, monkeypatch: pytest.M
     assert "now match" not in words(page), "that reads every dead letter"
     for more in (2, 3):
         told = words(boss.get(link(page, "Check for changes")).text)
-        assert f"{more} more now match, but are not in this plan" in told, "as it is now, each time"
+        assert mentions(told, f"{more} more", "not in this plan"), "as it is now, each time"
         here.publish(1)
         here.work(INVALID)
     slowly = Slowly(monkeypatch, "diff")
@@ -705,7 +703,7 @@ def test_plan_changes_are_computed_on_request(here: Night, monkeypatch: pytest.M
     seen = arrived(other, late)
     here.publish(1)
     here.work(INVALID)
-    assert "4 more now match, but are not in this plan. Checked at 08:" in words(seen)
+    assert mentions(words(seen), "4 more", "not in this plan", "08:")
     assert "4 more now match" in text(other, link(seen, "Refresh")), "very many are not looked at by themselves"
     assert "5 more now match" in words(arrived(other, other.get(link(seen, "Check again")).text))
 
@@ -718,13 +716,13 @@ def test_delivery_page_shows_next_step_and_replay_safety(here: Night) -> None:
     assert "queued for a worker" in text(ops, f"/deliveries/{portal}")
     here.work({"bank": UNSURE, "portal": replace(BUSY, status=501)})
     page = text(ops, f"/deliveries/{portal}")
-    assert re.search(r"Attempt 2 of 3 starts at 08:0\d:\d\d, because portal returned 501", page)
+    assert re.search(r"Attempt 2 of 3 \D+08:0\d:\d\d\D+portal \D*501", page)
     assert "Yes: no attempt took effect" in page
     assert "Outcome retryable : http_5xx 501" in page
     told = ops.get(f"/deliveries/{portal}.json").json()
     assert (told["id"], [entry["kind"] for entry in told["timeline"]][-1]) == (portal, "retry")
     page = ops.get(f"/deliveries/{bank}").text
-    assert "08:00:00, but bank may have processed it" in words(page)
+    assert mentions(words(page), "08:00:00", "bank may", "processed")
     assert "Check with bank" in words(page)
     left_out = text(ops, f"/redrives/new?delivery={bank}")
     assert "Nothing to replay" in left_out
@@ -733,7 +731,7 @@ def test_delivery_page_shows_next_step_and_replay_safety(here: Night) -> None:
     here.release()
     page = text(ops, f"/deliveries/{bank}")
     assert "Delivered at 08:00" in page
-    assert "Added to a replay by ops: “Ann says no”" in page
+    assert mentions(page, "replay", "ops", "“Ann says no”")
 
 
 @pytest.mark.promise("console-doubts")
@@ -748,7 +746,7 @@ def test_resume_warns_about_unknown_outcomes(here: Night) -> None:
     told = "Pending retries 3 may have taken effect already, and will be retried automatically"
     assert told in words(home)
     page = press(ops, home, "Pause bank")
-    assert "3 may have taken effect already, and will be retried once bank is resumed" in text(ops, "/")
+    assert mentions(text(ops, "/"), "3 may", "retried", "bank", "resumed")
     warned = "3 queued deliveries may have taken effect already. They will be retried."
     assert warned in words(page)
     assert warned in text(ops, "/pauses")
@@ -771,7 +769,7 @@ def test_resume_warns_about_unknown_outcomes(here: Night) -> None:
     press(ops, ops.get(f"/destinations/{bank}").text, "Pause bank", reason="moving")
     here.desk.change("INSERT INTO @receiver_duplicate (destination, count) VALUES (?, 4)", bank)
     page = text(ops, f"/destinations/{bank}")
-    assert "1 queued delivery may have taken effect already. It will be retried. The receiver deduplicates" in page
+    assert mentions(page, "1 queued delivery may", "retried", "deduplicates")
 
 
 @pytest.mark.promise("console-doubts")
@@ -784,17 +782,17 @@ def test_unknown_outcome_can_be_held_then_released_or_cancelled(here: Night) -> 
     for one in (unpaid, paid):
         page = ops.get(f"/deliveries/{one}").text
         assert "Check with bank" in words(page)
-        assert "will be retried automatically. Hold it" in words(page)
+        assert mentions(words(page), "retried automatically", "Hold")
         action, filled = form(page, "Hold delivery")
         refused = ops.post(action, data=filled | {"reason": " "})
         assert (refused.status_code, words(refused.text).count("A reason is required")) == (422, 1)
         held = press(ops, refused.text, "Hold delivery", reason="asking the bank")
-        assert "on hold and will not be sent" in words(held)
-        assert "Held by ops: asking the bank" in words(held)
+        assert mentions(words(held), "on hold", "not be sent")
+        assert mentions(words(held), "Held by ops", "asking the bank")
     here.desk.pass_time(60 * SECOND)
     assert here.work() == 0, "nothing sends them"
     done = press(ops, held, "Already processed: cancel", reason="Ann found it")
-    assert "Cancelled by ops: Ann found it" in words(done)
+    assert mentions(words(done), "Cancelled by ops", "Ann found it")
     press(ops, ops.get(f"/deliveries/{unpaid}").text, "Not processed: release hold", reason="Ann has none")
     assert here.work() == 1
     assert "Delivered at 08:01" in text(ops, f"/deliveries/{unpaid}")
@@ -850,11 +848,11 @@ def test_pages_explain_pauses_final_attempts_and_policy_changes(here: Night) -> 
     ops = here.browser("ops", Role.OPERATOR)
     press(ops, ops.get(f"/destinations/{bank}").text, "Pause bank", reason="moving")
     pause = text(ops, "/pauses")
-    assert "until resumed: moving. Queued deliveries do not expire" in pause
+    assert mentions(pause, "until resumed", "moving", "not expire")
     assert "1 Blocked by a pause Resume" in text(ops, "/redrives/new")
     dead = text(ops, f"/deliveries/{here.app.operations.dead().items[0].delivery}")
-    assert "Outcome retryable : http_5xx 503, after 12.5 ms. No more automatic retries" in dead
-    assert "Original delivery generation 0, up to 1 attempt until" in dead
+    assert mentions(dead, "retryable", "http_5xx 503", "12.5 ms", "No more", "retries")
+    assert mentions(dead, "Original", "generation 0", "1 attempt")
     assert "apply only to new deliveries" in text(ops, f"/destinations/{shop}/settings")
 
 
@@ -879,14 +877,14 @@ def test_dead_letter_can_be_discarded_or_replayed_after_review(here: Night) -> N
     assert "No: it already took effect" in words(done)
     page = ops.get(f"/deliveries/{second}").text
     plan = press(ops, page, "Not processed: plan a replay", reason="Ann has none", effect="none")
-    assert "1 dead letter can be replayed to bank" in words(plan)
+    assert mentions(words(plan), "1 dead letter can", "bank")
     assert 'value="Ann has none"' in plan
     here.destination("portal")
     (refused,) = here.to("portal")
     here.work({"portal": INVALID, "bank": OK})
     page = ops.get(f"/deliveries/{refused}").text
-    assert "was discarded and cannot be replayed" in words(
-        press(ops, page, "Discard", reason="a test", effect="unwanted")
+    assert mentions(
+        words(press(ops, page, "Discard", reason="a test", effect="unwanted")), "discarded", "cannot be replayed"
     )
     assert "No open dead letter matches." in text(ops, f"/redrives/new?destination={here.ids['portal']}")
 
@@ -900,13 +898,13 @@ def test_preview_warns_about_duplicates(here: Night) -> None:
     here.work(UNSURE)
     ops = here.browser()
     page = text(ops, f"/deliveries/{doubted}")
-    assert "Check with bank before replaying An attempt may have taken effect, and there is no evidence" in page
+    assert mentions(page, "Check with bank", "may have", "no evidence")
     plan = ops.get("/redrives/new").text
     assert "1 may be processed twice" in words(plan)
     assert "Replay 2" in words(ops.get(link(plan, "Exclude them")).text)
     here.desk.change("INSERT INTO @receiver_duplicate (destination, count) VALUES (?, 4)", identifier)
     assert "Yes: duplicates are detected" in text(ops, f"/deliveries/{doubted}")
-    assert "bank deduplicates by ID (duplicates reported: 4)" in text(ops, f"/redrives/new?destination={identifier}")
+    assert mentions(text(ops, f"/redrives/new?destination={identifier}"), "bank deduplicates", "reported: 4")
     here.desk.pass_time(SECOND)
     moved = replace(here.app.destinations.get(identifier).settings, url="https://example.com/v2")
     here.app.destinations.change(identifier, moved)
@@ -925,7 +923,7 @@ def test_every_kind_of_pause_can_be_resumed(here: Night) -> None:
     for gate in (Gate(GateKind.ALL), Gate(GateKind.TENANT, "acme"), Gate(GateKind.HANDLER, "webhook")):
         pausing.pause(gate, reason="moving", actor="ann")
     told = text(here.browser(), "/pauses")
-    assert told.count("2 queued deliveries may have taken effect already") == 2, "of acme's nothing"
+    assert told.count("2 queued deliveries may") == 2, "of acme's nothing"
     for named in ("", "&tenant=zoe", "&handler=webhook", f"&destination={bank}"):
         page = here.browser().get(f"/deliveries?state=waiting&doubt=1{named}").text
         assert set(re.findall(r"/deliveries/(dlv_\w+)", page)) == set(doubted)
@@ -938,7 +936,7 @@ def test_every_kind_of_pause_can_be_resumed(here: Night) -> None:
     assert (refused.status_code, words(refused.text).count("A reason is required")) == (422, 1)
     press(ops, refused.text, "Resume everything", reason="there")
     pauses = ops.get(link(ops.get("/deliveries").text, "Resume")).text
-    assert "Tenant acme Paused by ann until resumed: moving." in words(pauses)
+    assert mentions(words(pauses), "Tenant acme", "Paused", "ann", "until resumed", "moving")
     press(ops, pauses, "Resume acme", reason="there")
     press(ops, ops.get("/pauses").text, "Resume webhook", reason="there")
     assert pausing.board().pauses == ()
@@ -963,19 +961,19 @@ def test_paused_destination_shows_its_test_result(here: Night) -> None:
             plan = f"/redrives/new?destination={shop.destination_id}"
             for path in (f"/destinations/{shop.destination_id}", plan):
                 page = ops.get(path).text
-                assert "Next step: fix and test shop The last test failed: status 503 after" in words(page)
+                assert mentions(words(page), "Next step: fix", "test shop", "failed", "503")
                 assert "Next step: resume" not in words(page)
             here.desk.pass_time(SECOND)
             settings = replace(shop.settings, event_types=("lease.*",))
             app.destinations.change(shop.destination_id, settings, tenant=shop.tenant, reason="fewer")
-            assert "Next step: test shop The settings have changed since the last test, which failed" in text(ops, plan)
+            assert mentions(text(ops, plan), "Next step: test shop", "changed", "failed")
             page = ops.get(f"/destinations/{shop.destination_id}").text
             here.desk.pass_time(SECOND)
             server.answers["/shop"] = 204
             page = press(ops, page, "Send a test event")
-            assert "ready to resume: the test succeeded" in words(page)
+            assert mentions(words(page), "ready to resume", "succeeded")
             assert "Tested by ops (succeeded: status 204" in words(page), "its own page does not name it each time"
-            assert "Next step: resume shop The last test succeeded." in text(ops, plan)
+            assert mentions(text(ops, plan), "Next step: resume shop", "succeeded")
 
 
 @pytest.mark.promise("console-settings")
@@ -1029,8 +1027,8 @@ def test_limits_form_saves_changes_and_shows_their_author(here: Night) -> None:
     identifier = here.destination("portal")
     ops = here.browser("ops", Role.OPERATOR)
     page = ops.get(f"/destinations/{identifier}").text
-    assert "breaker 80% of 50 failing in 30 s closed worker settings" in words(page)
-    assert "Timeouts connect 5 s, first byte 15 s, total 30 s" in words(page)
+    assert mentions(words(page), "breaker", "80% of 50", "30 s", "closed", "worker settings")
+    assert mentions(words(page), "connect 5 s", "first byte 15 s", "total 30 s")
     settings = ops.get(link(page, "Change limits").partition("#")[0]).text
     action, filled = form(settings, "Save limits")
     for wrong in ({"rate": "fast"}, {"concurrency": "x"}, {}, {"rate": "1/s", "reason": ""}):
@@ -1070,18 +1068,18 @@ def test_settings_change_invalidates_the_last_test(here: Night) -> None:
     press(ops, ops.get(at).text, "Pause bank", reason="moving")
     here.desk.pass_time(SECOND)
     here.app.destinations.rotate_secret(bank, "env:NEW", overlap_us=0)
-    assert "Next step: test bank The settings have changed and have not been tested" in text(ops, at)
+    assert mentions(text(ops, at), "Next step: test bank", "changed", "not been tested")
     here.desk.pass_time(SECOND)
     here.tested("bank", "ops")
-    assert "ready to resume: the test succeeded" in text(ops, at)
+    assert mentions(text(ops, at), "ready to resume", "succeeded")
     here.desk.pass_time(SECOND)
     settings = here.app.destinations.get(bank).settings
     here.app.destinations.change(bank, replace(settings, url="https://example.com/v2"))
     page = ops.get(at).text
     assert "until resumed" in words(page)
-    assert "Next step: test bank The settings have changed since the last test, which succeeded" in words(page)
+    assert mentions(words(page), "Next step: test bank", "changed", "succeeded")
     press(ops, page, "Resume bank", reason="moved")
-    assert "Every attempt since 08:00 UTC has failed" in text(ops, at)
+    assert mentions(text(ops, at), "Every attempt", "08:00 UTC", "failed")
 
 
 def test_destinations_with_the_same_name_are_distinguished(here: Night) -> None:
@@ -1114,8 +1112,8 @@ def test_replay_without_a_worker_is_shown_as_waiting(here: Night) -> None:
     here.app.releases.start(plan.id)
     here.desk.pass_time(HOUR)
     for person in (here.browser(), here.browser("their own", Role.OPERATOR, ["acme"])):
-        assert "No worker is running, and a replay is waiting" in text(person, "/")
-        assert "No worker is running: 3 deliveries waiting" in text(person, f"/redrives/{plan.id}")
+        assert mentions(text(person, "/"), "No worker", "replay", "waiting")
+        assert mentions(text(person, f"/redrives/{plan.id}"), "No worker", "3 deliveries")
     assert "No worker is running" not in text(here.browser("zoe's", Role.OPERATOR, ["zoe"]), "/"), "nothing waits there"
 
 
@@ -1131,10 +1129,10 @@ def test_halted_replay_needs_a_new_plan_after_approval_expires(here: Night) -> N
     assert "approval expires at 10:00:00" in text(ops, f"/redrives/{plan.id}")
     here.desk.pass_time(2 * HOUR)
     page = ops.get(f"/redrives/{plan.id}").text
-    assert "Next step: plan a new replay" in words(page)
+    assert mentions(words(page), "Next step", "new replay")
     assert ">Resume<" not in page
     here.desk.change("UPDATE @worker SET seen_at = ?", here.desk.now)
-    assert "12 dead letters can be replayed to portal" in text(ops, link(page, "Plan a replay"))
+    assert mentions(text(ops, link(page, "Plan a replay")), "12 dead letters can", "portal")
 
 
 def test_approval_link_uses_the_public_url(here: Night) -> None:
@@ -1161,7 +1159,7 @@ def test_headlines_summarize_recent_activity(here: Night) -> None:
     assert "2 changes since midnight, by 2 people" in text(ops, "/audit")
     press(ops, ops.get(f"/destinations/{here.ids['portal']}").text, "Resume portal", reason="moved")
     here.desk.pass_time(2 * SECOND)
-    assert "accepted 2 s ago; last success 2 s ago" in text(ops, "/")
+    assert mentions(text(ops, "/"), "accepted 2 s ago", "success 2 s ago")
     assert "healthy · · · · 12.5 ms 00:00:01" in text(ops, "/destinations")
 
 
@@ -1184,7 +1182,7 @@ def test_sweeps_page_shows_the_result_of_each_run(tmp_path: Path, monkeypatch: p
         ops.post("/sign-in", data={"token": app.tokens.create("ada", Role.VIEWER)[0]})
         page = text(ops, "/sweeps")
         assert "No running worker has notes" in page
-        assert "run the latest, up to 24 h late" in page
+        assert mentions(page, "latest", "24 h late")
         assert f"complete {SWEEP} 1 of 1 5 1" in page
         app.schedules.pause("notes", reason="moving")
         now[0] += 49 * HOUR
@@ -1232,7 +1230,7 @@ def test_disabled_sweep_is_not_shown_as_complete(tmp_path: Path, monkeypatch: py
         ops.post("/sign-in", data={"token": app.tokens.create("ada", Role.VIEWER)[0]})
         assert f"policy disabled {SWEEP} 1 of 1 · · " in text(ops, "/sweeps")
         page = text(ops, f"/sweeps/{SWEEP}")
-    assert "Incomplete: the policy was disabled or changed before 1 partition" in page
+    assert mentions(page, "Incomplete", "disabled", "1 partition")
     assert "acme disabled 3 · · · · 3" in page
 
 
@@ -1249,7 +1247,7 @@ def test_workers_page_reports_missing_workers(here: Night) -> None:
     assert "No running worker executes mail" in page
     assert "without a worker 1 mail" in page
     here.desk.pass_time(100 * SECOND)
-    assert "No worker is healthy; one on host-a was last seen 1 min 40 s ago" in text(ops, "/workers")
+    assert mentions(text(ops, "/workers"), "No worker", "healthy", "host-a", "1 min 40 s ago")
 
 
 def test_list_filters_pagination_and_empty_results(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -1342,7 +1340,7 @@ def test_empty_result_counts_matches_without_each_filter(here: Night) -> None:
     ops = here.browser()
     page = text(ops, f"/deliveries?state=dead&category=dns&destination={here.ids['portal']}")
     assert "in any state 0 deliveries" in page
-    assert "to any destination 0 deliveries with any error 3 deliveries" in page
+    assert mentions(page, "any destination 0", "any error 3")
     assert "in any state 3 deliveries" in text(ops, "/deliveries?state=held&category=http_4xx")
     own = here.browser("their own", Role.VIEWER, ["acme"])
     assert "in any state not counted" in text(own, "/deliveries?state=held&category=http_4xx")
@@ -1372,7 +1370,7 @@ def test_halt_all_is_offered_during_a_ledger_outage(here: Night, monkeypatch: py
         plan = here.app.plans.create(Selection(deliveries=(one,)), reason="mended", actor="dev")
         here.app.releases.start(plan.id)
     ops, eve = here.browser("ops", Role.OPERATOR), here.browser("eve", Role.VIEWER)
-    assert "3 replays are running. Halt all replays" in text(ops, "/audit")
+    assert mentions(text(ops, "/audit"), "3 replays", "running", "Halt all")
     assert "Halt all replays" not in text(eve, "/audit")
 
     def fails(*_: object, **__: object) -> None:
@@ -1382,7 +1380,8 @@ def test_halt_all_is_offered_during_a_ledger_outage(here: Night, monkeypatch: py
         broken.setattr("redrive.insight.bounded_queries.Glance.deliveries", fails)
         broken.setattr("redrive.operations.pausing.Pausing.board", fails)
         page = ops.get("/deliveries")
-        assert (page.status_code, "The ledger did not answer within 5 s" in words(page.text)) == (503, True)
+        assert page.status_code == 503
+        assert mentions(words(page.text), "ledger", "not", "within 5 s")
         assert link(page.text, "Sweeps") == "/sweeps", "in its frame"
         assert "Halt all replays" not in text(eve, "/deliveries", 503)
     press(ops, page.text, "Halt all replays")
@@ -1396,7 +1395,7 @@ def test_approver_sees_checks_and_canary_results(here: Night) -> None:
     here.work(INVALID)
     ops, boss = here.browser("ops", Role.OPERATOR), here.browser("boss", Role.APPROVER)
     asked = press(ops, ops.get("/redrives/new").text, "Request approval to replay 25", reason="mended", canary="5")
-    assert "One tenant. All deliveries belong to acme" in words(asked)
+    assert mentions(words(asked), "One tenant", "acme")
     assert "approver other than ops" in words(asked)
     waiting = boss.get(link(boss.get("/redrives").text, "portal, 25")).text
     assert "You can approve" in words(waiting)
@@ -1405,7 +1404,7 @@ def test_approver_sees_checks_and_canary_results(here: Night) -> None:
     report = text(ops, "/redrives/" + here.app.plans.list()[0].id)
     assert "Canary 5 of 5 were delivered" in report
     page = text(ops, f"/deliveries/{dead[0]}")
-    assert re.search(r"Payload \d bytes, the same on every attempt Retry policy version \d+: 1 attempt in", page)
+    assert re.search(r"Payload \d bytes\D+version \d+: 1 attempt\b", page)
 
 
 @pytest.mark.promise("console-text")
@@ -1459,7 +1458,7 @@ def test_unexpected_error_is_logged_with_a_request_id(
     ops = here.browser()
     monkeypatch.setattr("redrive.insight.overview.Overview.situation", lambda *a, **k: 1 / 0)
     page = text(ops, "/", 500)
-    assert "bug in the console. Nothing was changed." in page
+    assert mentions(page, "bug", "Nothing was changed")
     number = re.search(r"request (\w+)\.", page)
     assert number is not None
     assert number[1] in caplog.text

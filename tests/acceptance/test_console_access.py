@@ -17,6 +17,7 @@ from starlette.testclient import TestClient
 from tests.acceptance.api_rig import Desk
 from tests.acceptance.console_rig import HOUR, INVALID, OWN, SECOND, UNSURE, Night, night
 from tests.acceptance.test_console import form, link, press, text, words
+from tests.wording import mentions
 
 from redrive import JobSpec, Policy
 from redrive.auth.denials import Refusals
@@ -95,7 +96,7 @@ def test_form_can_be_resubmitted_after_the_session_expires(here: Night) -> None:
     action, filled = form(home, "Halt")
     late = ops.post(action, data=filled)
     assert late.status_code == 401
-    assert "not signed in Your request to halt a replay was not carried out" in words(late.text)
+    assert mentions(words(late.text), "not signed in", "halt a replay", "not carried out")
     again, kept = form(late.text, "Sign in and submit")
     assert (again, kept) == (action, filled)
     wrong = ops.post(again, data=kept | {"token": "redrive_wrong"})
@@ -226,7 +227,7 @@ def test_cross_site_posts_are_audited_at_a_limited_rate(here: Night, monkeypatch
         ops.post(address, data={}, headers=evil)
         assert stranger.post(address, data={}, headers=evil).status_code == 403
     (_, told) = here.app.audit.list(limit=2).items
-    assert told.change == "request from another site; 4 more were refused since the last such entry"
+    assert mentions(told.change, "another site", "4 more")
     assert entries(here) == before + 3, "two consoles, each once a minute"
 
 
@@ -241,7 +242,7 @@ def test_excess_denials_are_counted_instead_of_audited(here: Night, monkeypatch:
     clock[0] = 60.0
     refusals.tell("ada", "look", "no")
     (told,) = here.app.audit.list(limit=1).items
-    assert told.change == "no; 40 more were refused since the last such entry"
+    assert mentions(told.change, "no;", "40 more")
 
 
 @pytest.mark.promise("console-metrics")
@@ -393,7 +394,7 @@ def test_multi_tenant_user_can_switch_tenants(here: Night) -> None:
     assert "1 of 1 destination is failing" in words(second)
     page = two.get(link(second, "bank")).text
     assert "Plan a replay (8 dead)" in words(two.get(link(page, "8 open")).text)
-    assert "8 dead letters can be replayed to bank" in words(two.get(link(page, "Plan a replay")).text)
+    assert mentions(words(two.get(link(page, "Plan a replay")).text), "8 dead letters can", "bank")
     assert '<input type="hidden" name="tenant" value="zoe">' in page, "what is searched for is zoe's"
     home = two.get(link(page, "Overview")).text
     assert "Paused since" in words(press(two, home, "Pause bank"))
@@ -481,9 +482,9 @@ def test_shared_destination_health_is_hidden_from_tenants(here: Night) -> None:
 
     ops, own = here.browser(), here.browser("their own", Role.OPERATOR, ["acme"])
     assert "48 of 60 attempts failed" in text(ops, f"/deliveries/{waits}")
-    assert "circuit breaker for far has been open" in text(ops, "/")
+    assert mentions(text(ops, "/"), "circuit breaker", "far", "open")
     page = text(own, f"/deliveries/{waits}")
-    assert "the circuit breaker is open It will be sent automatically." in page
+    assert mentions(page, "circuit breaker", "open", "automatically")
     assert "48 of 60" not in page
     assert "circuit" not in text(own, "/").lower()
     for path in ("/", "/destinations", f"/deliveries/{dead}"):

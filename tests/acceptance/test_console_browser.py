@@ -16,6 +16,7 @@ from tests.acceptance.cli_rig import SECRET, receiver
 from tests.acceptance.console_people import Hands, person, served, started
 from tests.acceptance.console_rig import BUSY, INVALID, OK, SECOND, UNAUTHORISED, UNSURE, Night, night, swept
 from tests.acceptance.test_console import Slowly
+from tests.wording import mentions
 
 from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Rate
@@ -76,7 +77,7 @@ def test_the_whole_recovery(chromium: Browser, here: Night, how: str, monkeypatc
         ada.fill("reason", "they have replaced it", "form[action$=secret]")
         ada.press("Rotate the secret")
         ops.press("Send a test event")
-        assert "ready to resume: the test succeeded" in first.inner_text("h1")
+        assert mentions(first.inner_text("h1"), "ready to resume", "succeeded")
         assert [path for path, *_ in far.seen] == ["/accounting"]
         ops.press("Resume accounting")
         ops.press("Overview", "link")

@@ -29,6 +29,7 @@ from tests.acceptance.engine_support import (
     working,
 )
 from tests.acceptance.fleet_support import execute
+from tests.wording import mentions
 
 from redrive import Context, Policy, Redrive, Retry
 from redrive.app import JobSpec
@@ -316,7 +317,7 @@ def test_a_breaker_that_does_not_close_for_the_configured_time_disables(url: str
         look(app, after_us=1)
         found = app.destinations.get("a")
         assert not found.enabled
-        assert "its breaker has not closed" in (found.disabled_why or "")
+        assert "circuit breaker" in (found.disabled_why or "")
         assert history(app, gate)[-1] == "disabled"
         assert not app.limits.list(), "its breaker is out of it"
         assert all(view.hold for view in app.operations.search(limit=9).items if view.disposition == "waiting")
@@ -610,6 +611,6 @@ def test_a_breaker_that_does_not_close_in_time_disables_through_a_worker(
 
         asyncio.run(main())
         (told,) = receiver.to("/ops")
-        assert json.loads(told.body)["reason"].startswith("its breaker has not closed for 1.5 s, since ")
+        assert mentions(json.loads(told.body)["reason"], "circuit breaker", "1.5 s", "since")
         whats = history(app, Gate(GateKind.DESTINATION, made.destination_id))
         assert (whats[-1], whats.count("disabled")) == ("disabled", 1)

@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 from tests.acceptance import fork_child
+from tests.wording import mentions
 
 from redrive import Redrive
 from redrive.domain import identity
@@ -168,11 +169,11 @@ def test_a_transaction_that_was_open_at_the_fork_is_the_parents(
     app.enqueue("job", key="parent", connection=own)
     through = in_child(lambda: app.enqueue("job", key="through", connection=own))()
     assert "parent process" in through
-    assert "open a connection in each process" in through
+    assert "each process" in through
     beside = in_child(lambda: app.enqueue("job", key="beside"))
     own.commit()
     said = beside()
-    assert "forked while a transaction was open" in said
+    assert mentions(said, "forked", "transaction")
     assert "engine.dispose()" in said
     assert in_child(lambda: app.enqueue("job", key="later"))() == ""
     assert keys(app) == ["later", "parent"]

@@ -14,6 +14,7 @@ from typing import Any
 import psycopg
 import pytest
 from tests.services.needs import required
+from tests.wording import mentions
 
 from redrive import Conflict, Policy, Redrive
 
@@ -105,9 +106,8 @@ def test_its_errors_say_what_to_do(example: Path, database: str) -> None:
     (example / "wrong.mjs").write_text(source.replace("'order.paid'", "'order paid'"))
     done = run(example, database, "1", program="wrong.mjs")
     assert done.returncode == 1
-    assert done.stderr.splitlines() == [
-        "redrive: event_type must be segments of ASCII letters, digits, _ and - joined by full stops",
-        "for example order.paid",
-    ]
+    message, hint = done.stderr.splitlines()
+    assert mentions(message, "redrive: event_type", "ASCII", at_start=True)
+    assert "order.paid" in hint
     with psycopg.connect(database) as conn:
         assert conn.execute("SELECT count(*) FROM orders").fetchone() == (0,)

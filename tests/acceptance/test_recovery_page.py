@@ -41,7 +41,8 @@ def test_dead_deliveries_come_back_in_the_four_commands_of_the_page(
     monkeypatch.chdir(tmp_path)
     session = re.search(r"four commands\n.*?```console\n(.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
     assert session is not None
-    steps = [step.partition("\n") for step in session[1].replace("667", "67").split("$ redrive ")[1:]]
+    piped = session[1].replace("EXCLUDED  TO REPLAY", "LEFT OUT  GO AGAIN")  # the page shows a terminal
+    steps = [step.partition("\n") for step in piped.replace("667", "67").split("$ redrive ")[1:]]
     assert len(steps) == 4
     with receiver() as there:
         (tmp_path / "redrive.toml").write_text(FOLDER.format(port=there.port))

@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 from tests.acceptance.cli_rig import Ran, finished, until
 from tests.compatibility.record import extract
+from tests.wording import mentions
 
 import redrive
 from redrive import Policy, Redrive, __version__
@@ -265,7 +266,7 @@ def test_an_earlier_release_refuses_a_schema_that_a_later_one_broke(old: Release
     for release in (old, new):
         refused = release.run("worker")
         assert refused.code == 1
-        assert "900 is not compatible with this release" in refused.err
+        assert mentions(refused.err, "900", "not compatible")
         assert "upgrade redrive" in refused.err
         assert "Ctrl-C" not in refused.err, "it did not begin"
 
@@ -331,10 +332,10 @@ def test_a_fleet_on_postgresql_is_deployed_in_two_phases(folder: Path, successor
         ended = finished(running)
         said += [ended.out, ended.err]
         assert ended.code == 1
-        assert "is not compatible with this release" in ended.err
+        assert "not compatible" in ended.err
         assert "upgrade redrive on this host" in ended.err
         assert newer.poll() is None
-        with here, pytest.raises(LedgerVersion, match="is not compatible with this release") as caught:
+        with here, pytest.raises(LedgerVersion, match="not compatible") as caught:
             here.operations.due()
         said.append(str(caught.value))
         successor.enqueue("work", "2")

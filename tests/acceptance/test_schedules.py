@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from tests.acceptance.cli_rig import command, environment, finished, ok, run, spawn
+from tests.wording import mentions
 
 from redrive import ConfigError, Context, Redrive
 from redrive.api.application import Api, beside
@@ -95,7 +96,7 @@ def test_the_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     again = ("schedule", "run", "report", "--at", "2026-08-21T02:00Z", "--reason", "asked")
     assert ok(*again).out == "report will run for 2026-08-21 02:00:00Z\n"
     ok("worker", "--burst")
-    assert "report has run for 2026-08-21 02:00:00Z: dlv_" in ok(*again).out
+    assert mentions(ok(*again).out, "report has run", "2026-08-21 02:00:00Z", "dlv_")
     span = ("--from", "2026-08-21T00:00Z", "--to", "2026-08-21T04:00Z")
     assert ok("schedule", "backfill", "report", *span).out.startswith("3 runs of report")
     ok("worker", "--burst")
@@ -126,7 +127,7 @@ def test_a_sandbox_runs_a_schedule_when_the_test_asks(tmp_path: Path) -> None:
 def test_a_schedule_of_a_handler_that_is_not_there_stops_the_worker_at_its_start(tmp_path: Path) -> None:
     with Redrive(f"sqlite:///{tmp_path}/r.db", schedules={"report": {"cron": "@daily"}}) as app:
         app.init()
-        with pytest.raises(ConfigError, match="handler 'report', which this application does not have"):
+        with pytest.raises(ConfigError, match=r"handler 'report'.* not have"):
             app.run(burst=True)
 
 

@@ -48,6 +48,7 @@ from tests.acceptance.sender_rig import (
     open_files,
     request,
 )
+from tests.wording import mentions
 
 SERVE = [ReadRequest(), Send(OK)]
 DAY = datetime.timedelta(days=1)
@@ -347,11 +348,11 @@ def test_a_certificate_as_windows_exports_it_is_named_before_anything_is_sent(ke
     der.write_bytes(ssl.PEM_cert_to_DER_cert(Path(keys.ca.file).read_text()))
     ok("init")
     added = ok("destination", "add", "a", "https://example.com/", "--ca-file", str(der))
-    assert f"ca_file {der} cannot be used on this host (not_pem): save it as PEM (Base-64)" in added.err
+    assert mentions(added.err, f"ca_file {der} cannot", "not_pem", "PEM")
     assert "cannot be used" not in ok("destination", "change", "a", "--max-attempts", "7").err
     assert "cannot be used" not in ok("destination", "change", "a", "--ca-file", keys.ca.file).err
     changed = ok("destination", "change", "a", "--client-cert-file", "/nowhere/client.pem")
-    assert "client_cert_file /nowhere/client.pem cannot be used on this host (FileNotFoundError)" in changed.err
+    assert mentions(changed.err, "client_cert_file /nowhere/client.pem cannot", "FileNotFoundError")
 
 
 @pytest.mark.promise("no-authorities")

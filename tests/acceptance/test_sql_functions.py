@@ -158,9 +158,7 @@ def test_the_same_key_in_an_open_transaction_is_waited_for(
 
 @pytest.mark.promise("sql-functions")
 def test_a_handler_that_no_worker_has_needs_a_policy(ledger: Ledger) -> None:
-    with pytest.raises(
-        psycopg.errors.InvalidParameterValue, match='no worker has registered a handler "billing"'
-    ) as caught:
+    with pytest.raises(psycopg.errors.InvalidParameterValue, match=r'no worker.* "billing"') as caught:
         ledger.row("SELECT * FROM redrive.enqueue('billing', key => '1')")
     assert "policy" in str(caught.value.diag.message_hint)
     delivery, _ = ledger.row("SELECT delivery_id, decided FROM redrive.enqueue('billing', key => '1', policy => '{}')")

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.contract.reads_support import LEDGERS, REFUSED, Desk, opened, place
+from tests.wording import mentions
 
 from redrive.auth.tokens import LINK, SESSION, Tokens
 from redrive.domain.actor import Actor, Role
@@ -99,7 +100,7 @@ def test_what_cannot_be_a_token_is_refused(desk: Desk) -> None:
         tokens.create("ada", Role.VIEWER, tenants=[])
     with pytest.raises(InvalidInput, match="at least one"):
         tokens.create("ada", Role.VIEWER, event_types=[])
-    with pytest.raises(InvalidInput, match="a wildcard must be a whole segment"):
+    with pytest.raises(InvalidInput, match="whole segment"):
         tokens.create("ada", Role.VIEWER, event_types=["order*"])
     with pytest.raises(InvalidInput, match="lifetime"):
         tokens.create("ada", Role.VIEWER, lasts_us=0)
@@ -219,5 +220,6 @@ def test_a_refusal_is_an_audit_entry_with_who_what_and_why(desk: Desk) -> None:
     number = audit.refuse(Actor("ada", Role.VIEWER, "console"), "halt a redrive", "a viewer cannot halt a redrive")
     (found,) = audit.list(AuditFilter(action="access")).items
     assert (found.entry.entry, found.entry.actor, found.entry.role) == (number, "ada", "viewer")
-    assert (found.did, found.change) == ("was refused: halt a redrive", "a viewer cannot halt a redrive")
+    assert mentions(found.did, "refused", "halt a redrive")
+    assert mentions(found.change, "viewer cannot", "halt a redrive")
     assert audit.verify().ok

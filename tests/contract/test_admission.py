@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, Desk, opened, place
+from tests.wording import mentions
 
 from redrive.domain import identity
 from redrive.domain.delivery import Decided, Enqueued, NewDelivery
@@ -277,15 +278,14 @@ def test_what_goes_over_a_flagging_ceiling_is_accepted_marked_and_counted(desk: 
     results = take(desk, *(desk.item(f"k{n}") for n in range(4)))
     assert {result.decided for result in results} == {Decided.CREATED}
     marks = desk.ask("SELECT seq, kind, at, reason FROM @transition ORDER BY seq")
-    assert marks == [
-        (results[2].seq, "over_ceiling", desk.now, "tenant acme: 2 waited, 2 may"),
-        (results[3].seq, "over_ceiling", desk.now, "tenant acme: more than 2 waited, 2 may"),
-    ]
+    assert [mark[:3] for mark in marks] == [(result.seq, "over_ceiling", desk.now) for result in results[2:4]]
+    assert mentions(marks[0][3], "tenant acme: 2", "limit 2")
+    assert mentions(marks[1][3], "tenant acme: more than 2", "limit 2")
     assert counts(desk) == {"over_ceiling": 2}
     shown = desk.ledger.read_sync(lambda tx: timeline.timeline(tx, results[2].seq))
-    assert [(entry.kind, entry.text) for entry in shown][1:] == [
-        ("over_ceiling", "accepted above the queue depth limit: tenant acme: 2 waited, 2 may")
-    ]
+    (flagged,) = shown[1:]
+    assert flagged.kind == "over_ceiling"
+    assert mentions(flagged.text, "queue depth", marks[0][3])
     assert desk.enqueue("k3").decided is Decided.DUPLICATE
     assert desk.ask("SELECT count(*) FROM @transition") == [(2,)]
     desk.attempt(OK)

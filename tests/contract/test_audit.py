@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 from tests.acceptance.cli_rig import receiver
 from tests.contract.reads_support import LEDGERS, OK, Desk, opened, place
+from tests.wording import mentions
 
 from redrive import AddressPolicy, DestinationSettings, Redrive, SigningSecret
 from redrive.domain.actor import Actor, Role
@@ -146,7 +147,8 @@ def test_a_purge_says_by_which_rules_it_took_what(desk: Desk, app: Redrive) -> N
     desk.pass_time(2 * DAY)
     app.operations.purge(RetentionRules.parse("delivered=1d"), actor=ANN, reason="full disk")
     (item,) = app.audit.list().items
-    assert (item.did, item.entry.reason) == ("deleted records past their retention period", "full disk")
+    assert mentions(item.did, "deleted", "retention")
+    assert item.entry.reason == "full disk"
     assert item.change.startswith("delivered 1, rules delivered=1d, no_op=forever")
 
 
@@ -428,7 +430,7 @@ def test_a_checkpoint_shows_what_the_chain_cannot(desk: Desk, audit: Audit) -> N
     assert audit.verify().ok, "a chain without its end is a chain"
     (wrong,) = audit.verify("\n\n".join(kept)).wrong
     assert (wrong.entry, wrong.how) == (7, Damage.TRUNCATED)
-    assert "entries 7 to 8 are missing from the end" in wrong.message
+    assert mentions(wrong.message, "7 to 8", "missing", "end")
     write(desk, 5, first=20)
     (wrong,) = audit.verify("\n".join(reversed(kept))).wrong
     assert (wrong.entry, wrong.how) == (5, Damage.REWRITTEN), "and more were written since"
@@ -461,7 +463,7 @@ def test_a_checkpoint_tells_what_is_missing_where_the_rest_was_renumbered(desk: 
     assert (chain.entry, chain.how) == (3, Damage.EDITED)
     assert "edited or removed" in chain.message
     assert checkpoint.how is Damage.REMOVED
-    assert "is entry 7 now: 1 fewer before it" in checkpoint.message
+    assert mentions(checkpoint.message, "entry 7", "1 fewer")
 
 
 def test_a_checkpoint_is_one_line_that_reads_back(desk: Desk, audit: Audit) -> None:

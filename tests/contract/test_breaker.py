@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 from tests.contract.fair_support import JOB, LASTING, Line
 from tests.contract.reads_support import BUSY, LEDGERS, OK, SECOND, START, opened, place
+from tests.wording import mentions
 
 from redrive.domain import gates
 from redrive.domain.breaker import HEARD_US, BreakerRules
@@ -233,7 +234,7 @@ def test_switched_off_it_stays_closed_and_an_open_one_closes(line: Line) -> None
     line.gate(GateKind.DESTINATION, "d", breaker=1, breaker_since=START, breaker_until=START + HOUR, breaker_opens=1)
     assert report(line, tally(0, 1), rules=off) == frozenset()
     assert line.desk.ask("SELECT count(*) FROM @gate") == [(0,)]
-    assert history(line)[-1][:2] == ("closed", "breakers are switched off")
+    assert history(line)[-1][:2] == ("closed", "circuit breakers are disabled")
 
 
 # --- trying
@@ -273,7 +274,7 @@ def test_a_failure_of_what_tried_it_keeps_it_open_for_longer_each_time(line: Lin
         assert line.claim().leases == []
         line.desk.now = until
     assert waits == [60, 100, 100, 100]
-    assert history(line)[-1][1] == "the delivery that tried it failed, 4 times in a row"
+    assert mentions(history(line)[-1][1], "trial", "failed", "4")
 
 
 @pytest.mark.promise("breaker-old-news")

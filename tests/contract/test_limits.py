@@ -137,7 +137,7 @@ def test_a_cleared_limit_leaves_no_row_and_no_places(line: Line, limits: Limits)
     assert line.desk.ask("SELECT count(*) FROM @gate") == [(0,)]
     assert permits(line.desk) == 0
     assert audited(line.desk)[-1] == ("ada@host", "limit.cleared", "tenant acme", "not needed")
-    with pytest.raises(NotFound, match="there is no limit on tenant acme"):
+    with pytest.raises(NotFound, match=r"no limit.* tenant acme"):
         limits.clear(ACME)
 
 

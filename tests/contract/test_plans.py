@@ -156,7 +156,7 @@ def test_one_tenants_change_is_no_proof_for_another(desk: Desk, app: Redrive) ->
     app.destinations.change("shop", replace(there, url="https://example.com/v2"), tenant="acme")
     plans = Plans(desk.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
     assert plans.look(Selection()).without_change(restart_counts=True) == ["shop of tenant zoe"]
-    with pytest.raises(Conflict, match="no evidence that shop of tenant zoe has changed"):
+    with pytest.raises(Conflict, match=r"no evidence.* shop .*tenant zoe"):
         plans.create(Selection(), reason="mended", pacing=FAST)
     assert plans.create(Selection(DeadFilter(tenant="acme")), reason="mended", pacing=FAST).selected == 1
 

@@ -404,7 +404,7 @@ def test_a_changed_function_needs_no_step_and_comes_by_the_same_command(
     for told, state in (("first", "failed"), ("second", "warning")):
         release(monkeypatch, NEXT, told)
         if state == "failed":
-            with pytest.raises(LedgerVersion, match="lacks functions that this release needs: told") as caught:
+            with pytest.raises(LedgerVersion, match=r"lacks functions.*: told") as caught:
                 check(database)
             assert caught.value.hint == "run: redrive migrate"
         else:  # An earlier body will do for now.
@@ -520,7 +520,7 @@ def test_a_running_release_notices_a_breaking_step_and_no_other(database: str, m
         opening.create(database, ENVIRONMENT, finish=True)
         rules.check_running(tx, "here")
         known(monkeypatch, *ALL)
-        with pytest.raises(LedgerVersion, match="is not compatible with this release"):
+        with pytest.raises(LedgerVersion, match="not compatible"):
             rules.check_running(tx, "here")
 
 

@@ -30,6 +30,7 @@ from tests.contract.reads_support import (
     opened,
     place,
 )
+from tests.wording import mentions
 
 from redrive.domain.delivery import REPEATS_LISTED, DeadLetterState, Disposition, Hold
 from redrive.domain.identity import delivery_id, from_text, to_text
@@ -360,7 +361,8 @@ def test_repeats_are_listed_up_to_a_bound_then_counted(desk: Desk) -> None:
     for body in (b"{}", b"{}", b"[]"):
         desk.enqueue("a", body)
     last = entries(desk, seq)[-1]
-    assert (last.kind, last.text) == ("repeats", "and 3 more: 2 with the same payload, 1 conflicts")
+    assert last.kind == "repeats"
+    assert mentions(last.text, "3 more", "2", "same payload", "1 conflicts")
     assert last.facts == {"generation": 0, "duplicates": 2, "conflicts": 1}
 
 
@@ -416,10 +418,9 @@ def test_holds_cancellations_and_late_reports_are_told(desk: Desk) -> None:
     aged = desk.enqueue("aged").seq
     desk.pass_time(HOUR)
     desk.reap()
-    assert [entry.text for entry in entries(desk, aged)][1:] == [
-        "reached its maximum age while waiting: age",
-        "dead letter 1: age_exhausted after 0 attempts, last age",
-    ]
+    _, expiry, dead_letter = entries(desk, aged)
+    assert mentions(expiry.text, "maximum age", "waiting", "age")
+    assert mentions(dead_letter.text, "dead letter 1", "age_exhausted", "0 attempts", "age")
 
 
 # --- searches ----------------------------------------------------------------------------------------

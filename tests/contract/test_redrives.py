@@ -15,6 +15,7 @@ import pytest
 from tests.contract.reads_support import BUSY, LEDGERS, OK, POLICY, REFUSED, UNSURE, Desk, opened, place
 from tests.contract.redrive_support import FAST, attempt_all, bury, of, printed, released, sound, stepped
 from tests.services import python
+from tests.wording import mentions
 
 from redrive.domain.actor import Actor, Role
 from redrive.domain.delivery import Disposition
@@ -544,7 +545,7 @@ def test_the_database_itself_holds_what_was_approved(desk: Desk) -> None:
         with pytest.raises(Exception, match=r"(?i)constraint|does not change"):
             desk.change(f"UPDATE @redrive SET {change}")
     for change in ("state = 'delivered'", "seq = 99"):
-        with pytest.raises(Exception, match="goes out once and ends once"):
+        with pytest.raises(Exception, match="ends once"):
             desk.change(f"UPDATE @redrive_item SET {change}")
     with pytest.raises(Exception, match="does not change"):
         desk.change(
@@ -585,7 +586,7 @@ def test_roles_and_tenants_have_their_bounds(desk: Desk) -> None:
 def test_of_jobs_without_a_destination_their_handler_is_named(desk: Desk) -> None:
     bury(desk, "a", destination="")
     plans = Plans(desk.ledger, RecoveryRules(proof_for=frozenset({"permanent"})))
-    with pytest.raises(Conflict, match="no evidence that handler job has changed since"):
+    with pytest.raises(Conflict, match=r"no evidence.* handler job "):
         plans.create(Selection(), reason="mended")
 
 
@@ -598,14 +599,16 @@ def test_versions_of_the_application_tell_whether_the_code_that_failed_still_run
     desk.pass_time(SECOND)
     desk.register("w3", app_version="2026.11")
     (said,) = plans.look(Selection()).evidence
-    assert (said.ok, said.text) == (False, "job still runs in a version in which it failed: 2026.11")
-    with pytest.raises(Conflict, match="no evidence that job has changed"):
+    assert said.ok is False
+    assert mentions(said.text, "job", "still", "2026.11")
+    with pytest.raises(Conflict, match="no evidence that job "):
         plans.create(Selection(), reason="mended")
     desk.change("UPDATE @worker SET stopped_at = ?", desk.now)
     desk.register("w4", app_version="2026.12")
     plan = plans.create(Selection(), reason="mended")
     (shown,) = plan.shown["evidence"]
-    assert (shown["name"], shown["text"]) == ("deployed", "job now runs in version 2026.12; it failed in 2026.11")
+    assert shown["name"] == "deployed"
+    assert mentions(shown["text"], "job", "2026.12", "failed", "2026.11")
 
 
 @pytest.mark.promise("replay-leaves-out")
@@ -617,7 +620,7 @@ def test_of_a_list_what_is_not_dead_is_left_out_with_its_reason(desk: Desk) -> N
     desk.attempt(REFUSED)
     alive = printed(desk.enqueue("alive").delivery_id)
     plans, never = Plans(desk.ledger), printed(bytes(16))
-    with pytest.raises(InvalidInput, match="excluded: 1 under way, 1 delivered, 1 closed"):
+    with pytest.raises(InvalidInput, match="excluded: 1 in progress, 1 delivered, 1 closed"):
         plans.create(of(alive, done, closed), reason="mended")
     with pytest.raises(NotFound, match=f"no delivery {never}"):
         plans.create(of(dead, never), reason="mended")

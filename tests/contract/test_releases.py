@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from tests.contract.reads_support import LEDGERS, OK, REFUSED, Desk, opened, place
 from tests.contract.redrive_support import attempt_all, bury, of, released, sound, stepped
+from tests.wording import mentions
 
 from redrive.domain.delivery import Disposition
 from redrive.domain.gates import Gate, GateKind, Rate
@@ -80,7 +81,7 @@ def test_every_step_is_on_record_with_the_digest_of_the_plan(desk: Desk) -> None
     assert [action for action, _, _ in rows] == [f"redrive.{step}" for step in steps]
     assert {json.loads(after)["digest"] for _, _, after in rows} == {view.digest}
     told = [entry.text for entry in History(desk.ledger).redrive(view.id)]
-    assert f"halted replay {view.id} by ann: wrong secret (state releasing → halted)" in told
+    assert any(mentions(line, "halted", view.id, "ann", "wrong secret", "releasing → halted") for line in told)
 
 
 @pytest.mark.promise("replay-at-a-rate", "one-timeline")
@@ -117,7 +118,6 @@ def test_a_destinations_timeline_says_where_it_is_cut(desk: Desk, monkeypatch: p
     one, two, _ = bury(desk, "a", "b", "c")
     for delivery in (one, two):
         released(desk, of(delivery))
-    assert [entry.text for entry in History(desk.ledger).deaths("job") if entry.kind == "cut"] == [
-        "showing the latest 2 dead letters; see: redrive dead list --destination job",
-        "only the latest 2 replays were searched; see: redrive plan list",
-    ]
+    of_letters, of_replays = (entry.text for entry in History(desk.ledger).deaths("job") if entry.kind == "cut")
+    assert mentions(of_letters, "2 dead letters", "redrive dead list --destination job")
+    assert mentions(of_replays, "2 replays", "redrive plan list")

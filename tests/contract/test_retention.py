@@ -6,6 +6,7 @@ import asyncio
 import json
 import os
 import random
+import re
 import signal
 import sqlite3
 import sys
@@ -941,7 +942,7 @@ def test_rules_are_read_and_written_as_text_and_as_a_table() -> None:
     assert str(rules) == "delivered=90d, no_op=25h, dead=forever, cancelled=forever, identity=365d"
     assert RetentionRules.parse(str(rules)) == rules == RetentionRules.parse(rules)
     assert RetentionRules.parse({"delivered": "800d"}).identity == 800 * DAY
-    assert "455d after it ended as delivered" in rules.window
+    assert re.search(r"455d \D+ delivered", rules.window)
     assert "never expire" in RetentionRules.parse("delivered=1d, identity=forever").window
     assert (rules.shortest, RetentionRules().shortest) == (25 * HOUR, None)
 

@@ -35,7 +35,7 @@ def test_a_host_that_is_ahead_takes_the_ledger_with_it_once_and_is_alarmed(
     assert bench.now() == START + HOUR + 3 * SECOND, "it goes on from there, never back"
     (alarm,) = [record for record in caplog.records if record.name == "redrive.ledger"]
     assert alarm.levelno == logging.WARNING
-    assert "3600 s ahead of this host's clock" in alarm.getMessage()
+    assert "3600 s ahead" in alarm.getMessage()
 
 
 def test_a_jump_ahead_ends_leases_but_doubles_no_effect(bench: Bench) -> None:

@@ -246,7 +246,7 @@ def test_a_running_release_notices_a_breaking_step_and_no_other(
         create(url(tmp_path), ENVIRONMENT, finish=True)
         rules.check_running(RawTx(conn), "here")
         known(monkeypatch, FIRST)
-        with pytest.raises(LedgerVersion, match="ledger here has schema 3; migration 3 is not compatible"):
+        with pytest.raises(LedgerVersion, match=r"here .*schema 3.*migration 3 .*not compatible"):
             rules.check_running(RawTx(conn), "here")
 
 

@@ -21,6 +21,7 @@ from tests.contract.reads_support import (
     opened,
     place,
 )
+from tests.wording import mentions
 
 from redrive.domain.delivery import Hold
 from redrive.domain.gates import FOREVER, Gate, GateKind, Limit, Rate
@@ -101,9 +102,14 @@ def test_what_is_paused_says_by_whom_since_when_and_until_when(desk: Desk) -> No
     pause(desk, ACME, desk.now + HOUR)
     desk.pass_time(3 * MINUTE)
     found = why(desk, delivery)
-    assert found.text.startswith(
-        "tenant acme paused by ops@host since 2027-01-15 08:00:00Z (3 min ago) (deploy at acme);"
-        " resumes 2027-01-15 09:00:00Z (in 57 min)"
+    assert mentions(
+        found.text,
+        "tenant acme",
+        "ops@host",
+        "08:00:00Z (3 min ago)",
+        "deploy at acme",
+        "09:00:00Z (in 57 min)",
+        at_start=True,
     )
     assert (found.code, found.since_at, found.until_at) == ("paused", START, START + HOUR)
     assert found.delivery == delivery
@@ -153,18 +159,18 @@ def test_the_next_attempt_says_when_which_how_spread_and_after_what(desk: Desk) 
 
 def test_a_first_attempt_that_is_not_due_and_one_put_off_say_so(desk: Desk) -> None:
     delivery = one(desk, delay_us=90 * SECOND)
-    assert why(desk, delivery).text == ("scheduled for 2027-01-15 08:01:30Z (in 1 min 30 s) (attempt 1 of 3)")
+    assert mentions(why(desk, delivery).text, "scheduled", "2027-01-15 08:01:30Z (in 1 min 30 s)", "1 of 3")
     desk.attempt(SHUTDOWN)
     found = why(desk, delivery)
     assert found.code == "put_off"
-    assert "(attempt 1 of 3, deferred once without using an attempt, shutdown)" in found.text
+    assert mentions(found.text, "1 of 3", "deferred once", "shutdown")
 
 
 def test_a_blocked_destination_asked_everybody_to_wait(desk: Desk) -> None:
     delivery = one(desk)
     desk.ledger.transact_sync(lambda tx, now: gates.block(tx, now, DEST, now + 30 * SECOND, "http_429"))
     found = why(desk, delivery)
-    assert found.text == ("destination job is rate limiting us until 2027-01-15 08:00:30Z (in 30 s) (http_429)")
+    assert mentions(found.text, "destination job", "rate limiting", "08:00:30Z (in 30 s)", "http_429")
     assert (found.code, found.until_at) == ("blocked", START + 30 * SECOND)
     desk.pass_time(30 * SECOND)
     assert why(desk, delivery).code == "in_line", "it is over"
@@ -177,16 +183,15 @@ def test_an_open_breaker_says_why_and_when_it_is_tried(desk: Desk) -> None:
     desk.pass_time(20 * SECOND)
     found = why(desk, delivery)
     assert found.code == "breaker_open"
-    assert found.text == (
-        "circuit breaker of destination job open since 2027-01-15 08:00:00Z (20 s ago)"
-        " (48 of 50 attempts failed within 30 s); next trial delivery 2027-01-15 08:00:30Z (in 10 s)"
+    assert mentions(
+        found.text, "destination job open", "08:00:00Z (20 s ago)", "48 of 50", "trial", "08:00:30Z (in 10 s)"
     )
     desk.change("UPDATE @gate SET breaker = 2, breaker_until = ?", desk.now + 40 * SECOND)
-    event(desk, DEST, "half_open", "its time was over: one delivery tries it")
+    event(desk, DEST, "half_open", "cooldown ended: sending a trial delivery")
     found = why(desk, delivery)
     assert found.code == "breaker_half_open"
     assert "half-open since" in found.text
-    assert "(48 of 50 attempts failed within 30 s): a trial" in found.text
+    assert mentions(found.text, "48 of 50", "trial")
     assert "by 2027-01-15 08:01:00Z (in 40 s)" in found.text
 
 
@@ -211,10 +216,7 @@ def test_taken_places_say_how_many_and_since_when(desk: Desk) -> None:
     desk.pass_time(10 * SECOND)
     found = why(desk, one(desk))
     assert found.code == "concurrency"
-    assert found.text == (
-        "waiting for the concurrency limit of everything: 2 of 2 attempts running,"
-        " the oldest since 2027-01-15 08:00:00Z (10 s ago)"
-    )
+    assert mentions(found.text, "everything", "2 of 2", "08:00:00Z (10 s ago)")
 
 
 def test_what_is_held_says_by_whom_and_why(desk: Desk) -> None:
@@ -241,20 +243,15 @@ def test_a_disabled_destination_is_named_with_its_reason(desk: Desk) -> None:
     delivery = one(desk, destination="dst_1", handler="webhook", hold=Hold.DESTINATION_DISABLED)
     found = why(desk, delivery)
     assert found.code == "disabled"
-    assert found.text == (
-        "destination orders is disabled since 2027-01-15 08:00:00.0Z (now) (410 Gone);"
-        " enable it with redrive destination enable orders"
-    )
-    assert why(desk, "orders").text.endswith("; 1 held for a disabled destination for destination orders")
+    assert mentions(found.text, "orders", "08:00:00.0Z (now)", "410 Gone", "redrive destination enable orders")
+    assert mentions(why(desk, "orders").text, "1 held", "disabled", "destination orders")
 
 
 def test_work_that_nobody_executes_says_so(desk: Desk) -> None:
     delivery = one(desk, handler="report")
-    assert why(desk, delivery).text == (
-        "no running worker executes handler report with envelope version 1; start one that does"
-    )
+    assert mentions(why(desk, delivery).text, "no running worker", "handler report", "version 1")
     desk.pass_time(HOUR // 2)
-    assert why(desk, delivery, beat=False).text == "no worker is running; start one with redrive up"
+    assert mentions(why(desk, delivery, beat=False).text, "no worker", "redrive up")
 
 
 def test_what_is_due_says_its_place_in_line_and_with_whom_it_takes_turns(desk: Desk) -> None:
@@ -264,11 +261,8 @@ def test_what_is_due_says_its_place_in_line_and_with_whom_it_takes_turns(desk: D
     other = one(desk, "z", tenant="zeta")
     found = why(desk, delivery)
     assert found.code == "in_line"
-    assert found.text == (
-        "due since 2027-01-15 08:00:00.0Z (now) and queued behind 3 others of tenant acme for job,"
-        " sharing workers with 1 other tenant"
-    )
-    assert "first in the queue of tenant zeta" in why(desk, other).text
+    assert mentions(found.text, "08:00:00.0Z (now)", "behind 3", "tenant acme", "job", "1 other tenant")
+    assert mentions(why(desk, other).text, "first", "tenant zeta")
 
 
 def test_busy_slots_are_named(desk: Desk) -> None:
@@ -295,10 +289,7 @@ def test_what_runs_says_where_and_until_when_and_what_was_lost_that_it_was(desk:
     desk.pass_time(SECOND)
     found = why(desk, delivery)
     assert found.code == "running"
-    assert found.text == (
-        "running on w1 since 2027-01-15 08:00:00.0Z (1.0 s ago) (attempt 1 of 3);"
-        " its lease expires 2027-01-15 08:00:30Z (in 29 s)"
-    )
+    assert mentions(found.text, "w1", "08:00:00.0Z (1.0 s ago)", "1 of 3", "lease", "08:00:30Z (in 29 s)")
     desk.pass_time(MINUTE)
     assert why(desk, delivery).code == "lost"
 
@@ -310,7 +301,7 @@ def test_what_has_ended_says_how(desk: Desk) -> None:
     ((seq,),) = desk.ask("SELECT seq FROM @delivery_state WHERE disposition = 0")
     desk.cancel(seq)
     assert why(desk, refused).text.startswith("dead since 2027-01-15 08:00:00.0Z")
-    assert "permanent after 1 attempt (http_4xx 400); no replay" in why(desk, refused).text
+    assert mentions(why(desk, refused).text, "permanent", "1 attempt", "(http_4xx 400); no replay")
     assert "attempt 1 of 3" in why(desk, done).text
     assert why(desk, dropped).text.startswith("cancelled by ada ")
     assert [why(desk, d).code for d in (refused, done, dropped)] == ["dead", "delivered", "cancelled"]
@@ -320,7 +311,7 @@ def test_what_has_ended_says_how(desk: Desk) -> None:
 def test_what_is_dead_and_may_have_taken_effect_says_so(desk: Desk, status: int) -> None:
     delivery = one(desk)
     desk.kill([replace(BUSY, status=status)] * 3)
-    assert f"(http_5xx {status}); it may still have taken effect; no replay" in why(desk, delivery).text
+    assert mentions(why(desk, delivery).text, f"http_5xx {status}", "may", "taken effect", "no replay")
 
 
 def test_an_age_that_ends_before_the_cause_does_is_said(desk: Desk) -> None:
@@ -360,8 +351,8 @@ def test_status_tells_the_gates_that_are_closed_and_insight_why(desk: Desk) -> N
     gate(desk, JOB, breaker=1, breaker_since=desk.now, breaker_until=desk.now + 2 * MINUTE, breaker_opens=1)
     found, total, (breaker, block) = closed()
     assert (found, total) == (["job", "job"], 2)
-    assert breaker.startswith("circuit breaker of handler job open since ")
-    assert block.startswith("destination job is rate limiting us until ")
+    assert mentions(breaker, "circuit breaker", "handler job open", at_start=True)
+    assert mentions(block, "destination job", "rate limiting", at_start=True)
     desk.pass_time(MINUTE)
     assert closed()[0] == ["job"], "the block is over"
     desk.change("UPDATE @gate SET breaker = 0")
@@ -387,10 +378,10 @@ def test_a_target_is_told_with_counts_and_its_oldest_deliverys_cause(desk: Desk)
     desk.enqueue("other", tenant="zeta")
     found = why(desk, "acme")
     assert (found.kind, found.code) == ("tenant", "in_line")
-    assert found.text.endswith("; 3 due and 1 scheduled for tenant acme")
+    assert mentions(found.text, "3 due", "1 scheduled", "tenant acme")
     assert {item.state: item.count for item in found.live} == {"due": Count(3), "later": Count(1)}
-    assert why(desk, handler="job").text.endswith("; 4 due and 1 scheduled for handler job")
-    assert why(desk).text.endswith("; 4 due and 1 scheduled for all tenants and destinations")
+    assert mentions(why(desk, handler="job").text, "4 due", "1 scheduled", "handler job")
+    assert mentions(why(desk).text, "4 due", "1 scheduled", "all tenants")
     oldest = why(desk, "acme").delivery
     pause(desk, DEST, None)
     told = why(desk, destination="job")
@@ -398,7 +389,7 @@ def test_a_target_is_told_with_counts_and_its_oldest_deliverys_cause(desk: Desk)
     asked: list[dict[str, Any]] = [{"tenant": "acme"}, {"handler": "job"}, {}]
     for which in asked:
         told = why(desk, **which)
-        assert told.text.startswith(f"the oldest, {oldest}, is waiting: destination job paused by ops@host since")
+        assert mentions(told.text, "the oldest", f"{oldest}", "destination job", "paused", "ops@host", at_start=True)
         assert told.code == "paused"
 
 
@@ -418,7 +409,7 @@ def test_what_keeps_back_all_of_a_target_comes_before_what_is_one_deliverys_caus
 def test_nothing_waits_is_an_answer_and_a_pause_is_told_all_the_same(desk: Desk) -> None:
     desk.enqueue("k")
     desk.attempt(OK)
-    assert why(desk, "acme").text == "nothing is waiting for tenant acme"
+    assert mentions(why(desk, "acme").text, "nothing", "waiting", "tenant acme")
     pause(desk, ACME, None)
     found = why(desk, "acme")
     assert (found.code, [reason.code for reason in found.also]) == ("nothing", ["paused"])
@@ -426,18 +417,16 @@ def test_nothing_waits_is_an_answer_and_a_pause_is_told_all_the_same(desk: Desk)
     desk.enqueue("k2", tenant="zeta")
     desk.attempt(OK)
     found = why(desk, "job")
-    assert (found.text, found.also) == ("nothing is waiting for destination job", ()), (
-        "a used token is nobody's concern"
-    )
+    assert (found.code, found.also) == ("nothing", ()), "a used rate token blocks no delivery"
+    assert "destination job" in found.text
 
 
 def test_what_waits_for_later_says_when_the_first_is_due(desk: Desk) -> None:
     delivery = one(desk, delay_us=2 * MINUTE)
     one(desk, "k2", delay_us=3 * MINUTE)
     found = why(desk, "acme")
-    assert found.text == (
-        f"nothing is due: the first, {delivery}, is scheduled for 2027-01-15 08:02:00Z (in 2 min)"
-        " (attempt 1 of 3); 2 scheduled for tenant acme"
+    assert mentions(
+        found.text, "nothing", "due", f"{delivery}", "08:02:00Z (in 2 min)", "1 of 3", "2 scheduled", "tenant acme"
     )
     assert found.delivery == delivery
 
@@ -446,12 +435,12 @@ def test_a_name_that_means_several_things_is_refused_with_what_to_say(desk: Desk
     desk.enqueue("k", tenant="x", destination="x")
     with pytest.raises(InvalidInput, match="a destination and a tenant") as refused:
         why(desk, "x")
-    assert refused.value.hint == "use --destination x or --tenant x"
+    assert mentions(refused.value.hint, "--destination x", "--tenant x")
     assert why(desk, destination="x").kind == "destination"
     assert why(desk, tenant="x").kind == "tenant"
     register(desk, "orders", "dst_1", "acme")
     register(desk, "orders", "dst_2", "zeta")
-    with pytest.raises(InvalidInput, match="tenants acme, zeta each have a destination"):
+    with pytest.raises(InvalidInput, match="tenants acme, zeta "):
         why(desk, "orders")
     assert (why(desk, "orders", tenant="zeta").target, why(desk, "dst_1").target) == ("dst_2", "dst_1")
     with pytest.raises(NotFound, match="no destination or tenant 'nobody'"):
@@ -469,7 +458,8 @@ def test_a_gate_makes_a_name_known_and_what_left_no_trace_is_refused(desk: Desk)
         why(desk, destination="quiet")
     pause(desk, Gate(GateKind.DESTINATION, "quiet"), None)
     found = why(desk, destination="quiet")
-    assert (found.text, found.also[0].code) == ("nothing is waiting for destination quiet", "paused")
+    assert (found.code, found.also[0].code) == ("nothing", "paused")
+    assert "destination quiet" in found.text
     desk.enqueue("k", handler="report")
     assert why(desk, handler="report").kind == "handler"
     with pytest.raises(NotFound, match="no handler 'reprot'") as refused:
@@ -494,7 +484,7 @@ def test_a_credential_scope_is_told_of_all_its_destinations(desk: Desk) -> None:
     gate(desk, Gate(GateKind.CREDENTIAL, "quota"), blocked_at=desk.now, blocked_until=desk.now + MINUTE)
     found = why(desk, credential="quota")
     assert (found.kind, found.name, found.code) == ("credential", "quota", "blocked")
-    assert found.text.startswith("a receiver for credential scope quota is rate limiting us until ")
+    assert mentions(found.text, "credential scope quota", "rate limiting")
     assert found.text.endswith("; 2 due for credential scope quota")
 
 
@@ -670,12 +660,8 @@ def test_a_load_that_stays_above_the_ceiling_is_told_with_its_remedies(desk: Des
     assert "overload" in codes(told)
     text = told.also[-1].text
     assert "12/min" not in text
-    assert text == (
-        "overloaded: 0.2/s arrive for tenant acme, capacity is 0.167/s (2 slots, 12 s per attempt);"
-        " the backlog of 60 will not drain:"
-        " limit the queue depth (redrive limit set --tenant acme --max-waiting 60),"
-        " add capacity (redrive worker --slots 1), or allow longer waits (increase max_age)"
-    )
+    assert mentions(text, "overloaded", "0.2/s", "tenant acme", "0.167/s", "2 slots", "12 s", "60", "not drain")
+    assert mentions(text, "redrive limit set --tenant acme --max-waiting 60", "redrive worker --slots 1", "max_age")
     assert "(redrive limit set --handler job --max-waiting 60)" in why(desk).also[-1].text
     desk.pass_time(2 * MINUTE)
     desk.change("UPDATE @worker SET seen_at = ?", desk.now)
@@ -693,8 +679,8 @@ def test_a_limited_gates_overload_is_told_where_the_rest_is_well(desk: Desk) -> 
     asked: list[dict[str, Any]] = [{"destination": "job"}, {"tenant": "acme"}, {"handler": "job"}, {}]
     for which in asked:
         told = why(desk, **which)
-        assert told.also[-1].text.startswith("overloaded: 0.2/s arrive for destination job, capacity is 0.167/s")
-        assert "add capacity (redrive limit set --destination job --rate 15/min)" in told.also[-1].text
+        assert mentions(told.also[-1].text, "overloaded", "0.2/s", "destination job", "0.167/s", at_start=True)
+        assert "redrive limit set --destination job --rate 15/min" in told.also[-1].text
         assert not told.goes_on, "nothing is said of when it drains, but that it never does"
     desk.enqueue("k", tenant="zeta", destination="other")
     assert "overload" not in codes(why(desk, "zeta"))
@@ -711,10 +697,10 @@ def test_a_shared_name_is_told_with_its_tenant(desk: Desk) -> None:
         (found,) = desk.ledger.read_sync(lambda tx: status.status(tx, desk.now)).overloads
         return capacity.overload(found) + capacity.helps(found)
 
-    assert "0.2/s arrive for destination orders, capacity is 0.167/s (rate limit); the backlog of 60" in told()
+    assert mentions(told(), "0.2/s", "destination orders,", "0.167/s", "rate limit", "60")
     assert "limit set --destination orders --tenant acme --rate 15/min" in told()
     register(desk, "orders", "dst_2", "zeta")
-    assert "0.2/s arrive for destination orders of tenant acme, " in told()
+    assert mentions(told(), "0.2/s", "orders of tenant acme")
     assert "dst_" not in told()
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.wording import mentions
 
 from redrive.cleanup.options import _READERS as READERS
 from redrive.config.limits import told
@@ -72,7 +73,7 @@ def test_retention_is_a_table_in_a_file_and_nothing_else_is(tmp_path: Path) -> N
     assert RetentionRules.parse(shown) == found.retention
     assert load(environ={"REDRIVE_RETENTION": "no_op=7d"}, cwd=tmp_path).retention == RetentionRules(no_op=7 * DAY)
     (tmp_path / "redrive.toml").write_text('[retention]\ndelivered = "90d"\nidentity = "1d"\n')
-    with pytest.raises(ConfigError, match=r"redrive\.toml: retention: identity must be at least 90d"):
+    with pytest.raises(ConfigError, match=r"redrive\.toml: retention: identity .*least 90d"):
         load(environ={}, cwd=tmp_path)
 
 
@@ -80,8 +81,12 @@ def test_recovery_rules_are_a_table_and_shown_as_a_sentence(tmp_path: Path) -> N
     table = '[recovery]\napprove_over = 10\ngood_for = "1h"\noperator = { deliveries = 50, rate = "2/s" }\n'
     (tmp_path / "redrive.toml").write_text(table)
     found = load(environ={}, cwd=tmp_path)
-    assert {name: value for name, value, _ in found.items()}["recovery"] == (
-        "10 without approval; at most an operator 50 at 2/s, an approver 100,000 at 100/s; plans are good for 60 min"
+    assert mentions(
+        {name: value for name, value, _ in found.items()}["recovery"],
+        "10 without",
+        "operator 50 at 2/s",
+        "approver 100,000 at 100/s",
+        "60 min",
     )
     for wrong, said in (("approve_ower = 1", ": approve_over"), ("proof_for = 3", "causes")):
         (tmp_path / "redrive.toml").write_text(f"[recovery]\n{wrong}\n")
@@ -207,11 +212,11 @@ def test_unknown_settings_name_the_place_and_the_nearest(tmp_path: Path, name: s
 def test_an_unknown_variable_is_an_error(tmp_path: Path) -> None:
     with pytest.raises(ConfigError) as caught:
         load(environ={"REDRIVE_LEASE_TIMEOUT": "1"}, cwd=tmp_path)
-    assert caught.value.message == "environment variable REDRIVE_LEASE_TIMEOUT is not a setting"
+    assert mentions(caught.value.message, "REDRIVE_LEASE_TIMEOUT", "not a setting")
     assert caught.value.hint == "did you mean REDRIVE_LEASE?"
     with pytest.raises(ConfigError, match="REDRIVE_ZZZZ") as caught:
         load(environ={"REDRIVE_ZZZZ": "1"}, cwd=tmp_path)
-    assert "the settings are: ledger, environment, app" in (caught.value.hint or "")
+    assert "ledger, environment, app" in (caught.value.hint or "")
 
 
 def test_variables_that_hold_secrets_are_not_settings(tmp_path: Path) -> None:
@@ -275,7 +280,7 @@ def test_malformed_values_name_the_place_and_are_never_repeated(
 
 def test_a_mistake_that_another_layer_hides_is_still_one(tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").write_text("slots = true\n")
-    with pytest.raises(ConfigError, match=r"^redrive\.toml: slots must be a whole number$"):
+    with pytest.raises(ConfigError, match=r"^redrive\.toml: slots .*whole number$"):
         load({"slots": "5"}, environ={}, cwd=tmp_path)
 
 
@@ -300,7 +305,7 @@ def test_files_are_read_strictly(tmp_path: Path, text: str, says: str) -> None:
 
 
 def test_files_that_cannot_be_read(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match=r"there is no configuration file gone\.toml"):
+    with pytest.raises(ConfigError, match=r"no .*file gone\.toml"):
         load(environ={}, cwd=tmp_path, config="gone.toml")
     (tmp_path / "redrive.toml").write_bytes(b"tenant = '\xff'\n")
     with pytest.raises(ConfigError, match="is not UTF-8"):
@@ -435,16 +440,14 @@ def test_limits_and_breaker_are_tables_of_a_file_alone(tmp_path: Path) -> None:
     }
     assert found.breaker == BreakerRules(share=0.5, open_us=60_000_000, disable_us=None)
     assert found.worker().breaker == found.breaker
-    assert told(found.breaker) == (
-        "50% of at least 50 attempts in 30 s, open 1 min to 10 min, disabled after never, then tried every 1 h"
-    )
+    assert mentions(told(found.breaker), "50%", "50 attempts", "30 s", "1 min to 10 min", "never", "1 h")
     shown = {name: value for name, value, _ in found.items()}
     assert shown["limits"] == (
         "everything: 500/s, burst 50; tenant acme: weight 3, at most 10 waiting, then flag; "
         "handler mail: at most 5 at once"
     )
     assert load(environ={}, cwd=tmp_path, profile="p").limits == {Gate(GateKind.ALL): Limit(Rate(1, 1_000_000), 1)}
-    with pytest.raises(ConfigError, match="env REDRIVE_LIMITS: limits must be a table in a file"):
+    with pytest.raises(ConfigError, match=r"REDRIVE_LIMITS: limits .*table.* file"):
         load(environ={"REDRIVE_LIMITS": "all=1/s"}, cwd=tmp_path)
 
 

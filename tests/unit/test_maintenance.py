@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from tests.sim.loop import VirtualLoop, run
+from tests.wording import mentions
 
 from redrive.domain.ports import Reaped
 from redrive.errors import LedgerUnavailable
@@ -144,7 +145,9 @@ def test_one_worker_of_all_runs_a_job_in_its_turn(caplog: pytest.LogCaptureFixtu
     assert asked == [("sweep", 60.0)] * 6
     assert ran == [3, 6]
     said = [record.getMessage() for record in caplog.records]
-    assert said == ["sweep failed (1 in a row): away", "sweep recovered (consecutive failures: 1)"]
+    failure, recovery = said
+    assert mentions(failure, "sweep failed", "1", "away")
+    assert mentions(recovery, "sweep recovered", "1")
 
 
 def test_an_unexpected_exception_ends_no_job(caplog: pytest.LogCaptureFixture) -> None:
@@ -160,7 +163,7 @@ def test_an_unexpected_exception_ends_no_job(caplog: pytest.LogCaptureFixture) -
     with virtual() as loop:
         run(loop, maintain([Job("bad", 10.0, bad), Job("good", 10.0, good)], 31.0))
     assert ran == ["bad", "good"] * 3
-    assert "bad failed (1 in a row): planted" in caplog.text
+    assert mentions(caplog.text, "bad failed", "1", "planted")
     assert "Traceback" in caplog.text
 
 

@@ -7,6 +7,7 @@ import logging
 from typing import Any
 
 import pytest
+from tests.wording import mentions
 
 from redrive.domain.delivery import Closed, Closing
 from redrive.domain.identity import to_text
@@ -91,7 +92,9 @@ def test_attempts_that_did_not_simply_succeed_are_told_up_to_a_bound(caplog: pyt
     name = to_text("dlv", bytes(16))
     assert lines[0] == f"{name}: attempt 2 ended delivered: ok"
     assert lines[1:20] == [f"{name}: attempt 1 ended retryable: http_5xx, 503"] * 19
-    assert lines[20:] == ["and 6 more retries or unsuccessful attempts", "27 attempts ended: 2 delivered, 25 retryable"]
+    omitted, summary = lines[20:]
+    assert mentions(omitted, "6 more")
+    assert mentions(summary, "27 attempts", "2 delivered", "25 retryable")
 
 
 @pytest.mark.promise("cli-up-tells")

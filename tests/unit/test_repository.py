@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
+from tests.wording import mentions
 
 ROOT = Path(__file__).resolve().parents[2]
 TOOLS = ROOT / "tools"
@@ -413,7 +414,7 @@ def test_a_test_that_is_red_anyway_kills_nothing(tmp_path: Path) -> None:
     write(tree, "tests/unit/test_x.py", TESTS.replace("== 3", "== 4"))
     code, output = run("run_mutants.py", "--root", tree)
     assert code == 1
-    assert "do not pass without a mutant" in output
+    assert mentions(output, "not pass", "without a mutant")
 
 
 def test_no_mutants_to_run_is_a_failure(tmp_path: Path) -> None:

@@ -147,7 +147,7 @@ def judge_breaker(rules: BreakerRules, now: int, standing: BreakerState, window:
     if not rules.enabled:
         if standing.breaker is Breaker.CLOSED:
             return None
-        return Move(Breaker.CLOSED, 0, 0, "closed", "breakers are switched off")
+        return Move(Breaker.CLOSED, 0, 0, "closed", "circuit breakers are disabled")
     if standing.breaker is Breaker.CLOSED:
         if window.ended < rules.volume or window.failed < rules.share * window.ended:
             return None
@@ -158,9 +158,9 @@ def judge_breaker(rules: BreakerRules, now: int, standing: BreakerState, window:
         return Move(Breaker.OPEN, now + rules.open_for(1), 1, "opened", why)
     if standing.breaker is Breaker.HALF_OPEN:
         if seen.succeeded_started_at is not None and seen.succeeded_started_at >= standing.since:
-            return Move(Breaker.CLOSED, 0, 0, "closed", "the delivery that tried it succeeded")
+            return Move(Breaker.CLOSED, 0, 0, "closed", "the trial delivery succeeded")
         if seen.failed_started_at is not None and seen.failed_started_at >= standing.since:
             opens = standing.opens + 1
-            why = f"the delivery that tried it failed, {standing.opens} times in a row"
+            why = f"the trial delivery failed ({standing.opens} in a row)"
             return Move(Breaker.OPEN, now + rules.open_for(opens), opens, "reopened", why)
     return None

@@ -204,7 +204,8 @@ class Plans:
 
     def _check(self, selection: Selection, found: Survey, pacing: Pacing, actor: str) -> None:
         if not found.selected:
-            why = ", ".join(f"{count:,} {name.replace('_', ' ')}" for name, count in found.left_out.items())
+            why = ", ".join(f"{count:,} {name}" for name, count in found.left_out.items())
+            why = why.replace(LeftOut.UNDER_WAY, "in progress").replace("_", " ")
             raise InvalidInput(
                 "no dead letters to replay" + (f"; excluded: {why}" if why else ""),
                 param="selection",

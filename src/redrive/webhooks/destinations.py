@@ -448,7 +448,7 @@ class Destinations:
                 append_audit(tx, now, actor, f"destination.{action}", row.destination_id, reason, *states)
             elif not enabled and switched.taken_over(tx, now, row.destination_id, reason or ""):
                 registry.touch(tx)
-                was = f"disabled by itself: {row.disabled_why}"
+                was = f"disabled automatically: {row.disabled_why}"
                 append_audit(tx, now, actor, "destination.disable", row.destination_id, reason, was, "disabled")
             return row.destination_id
 

@@ -75,7 +75,7 @@ class Disabling:
         for destination_id, opened_at in self._ledger.peek_sync(self._overdue):
             if stop.is_set():
                 return
-            why = f"its breaker has not closed for {span(self._after_us or 0)}, since {iso(opened_at)}"
+            why = f"circuit breaker open for {span(self._after_us or 0)}, since {iso(opened_at)}"
             still = partial(self._overdue, destination_id=destination_id)
             self._destinations.disable_by_itself(destination_id, why, self._probe_us, still, stop)
         rows = self._ledger.peek_sync(lambda tx: tx.rows(sql("destinations_to_tell"), (now, MANY)))
@@ -133,13 +133,13 @@ class Disabling:
             tx.run(sql("destination_probe"), (row.destination_id, now + wait, seq))
             registry.touch(tx)
             tx.run(sql("hold_one"), (seq, 0))
-            note(tx, now, seq, "released", generation, fence, actor=ENGINE, reason="tries its disabled destination")
+            note(tx, now, seq, "released", generation, fence, actor=ENGINE, reason="trial of a disabled destination")
             gates.event(
                 tx,
                 now,
                 Gate(GateKind.DESTINATION, row.destination_id),
                 "probed",
-                "one held delivery tries it",
+                "sending one held delivery as a trial",
                 now + wait,
             )
             return int(seq)

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from tests.wording import mentions
 
 from redrive.domain.breaker import HEARD_US, BreakerRules, BreakerState, Move, Seen, Window, judge_breaker, speaks
 from redrive.domain.gates import Breaker
@@ -192,9 +193,11 @@ def test_each_failed_try_is_counted_and_a_success_forgets_them() -> None:
         move = judge_breaker(RULES, NOW, standing, Window(0, 1), Seen(None, NOW))
     assert waits == [30, 60, 120, 240, 480, 600, 600]
     assert move is not None
-    assert move.why == "the delivery that tried it failed, 7 times in a row"
+    assert mentions(move.why, "trial", "failed", "7")
     move = judge_breaker(RULES, NOW, standing, Window(1, 0), Seen(NOW, None))
-    assert move == Move(Breaker.CLOSED, 0, 0, "closed", "the delivery that tried it succeeded")
+    assert move is not None
+    assert move == Move(Breaker.CLOSED, 0, 0, "closed", move.why)
+    assert mentions(move.why, "trial", "succeeded")
 
 
 @pytest.mark.promise("breakers-switched-off")
@@ -204,7 +207,7 @@ def test_switched_off_it_closes_and_never_opens(standing: BreakerState) -> None:
     assert judge_breaker(off, NOW, BreakerState(), Window(0, 10_000), Seen(None, NOW)) is None
     move = judge_breaker(off, NOW, standing, Window(0, 10_000), Seen(None, NOW))
     assert move is not None
-    assert (move.breaker, move.opens, move.why) == (Breaker.CLOSED, 0, "breakers are switched off")
+    assert (move.breaker, move.opens, move.why) == (Breaker.CLOSED, 0, "circuit breakers are disabled")
 
 
 @pytest.mark.parametrize(

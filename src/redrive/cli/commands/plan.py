@@ -15,6 +15,7 @@ from redrive.cli.commands.redrive_output import (
     Ids,
     Mended,
     Redrive,
+    count_headings,
     document,
     pacing,
     selection,
@@ -107,7 +108,7 @@ def show(session: Session, redrive: Redrive) -> int | None:
     out, now, shown = session.out, session.now(), view.shown
     names = session.operations.destination_names()
     out.line(sentence(view, now), style="bold")
-    counts = ("MATCH", "LEFT OUT", "GO AGAIN", "IN DOUBT")
+    counts = count_headings(session)
     rows = [
         (
             names.get(g["destination"], g["destination"]) or "-",
@@ -133,7 +134,7 @@ def show(session: Session, redrive: Redrive) -> int | None:
             ("dead-lettered", " to ".join(map(utc, died))),
             ("tenants", ", ".join(shown["tenants"])),
             (
-                "left out",
+                "excluded",
                 "; ".join(f"{n:,} that {WHY.get(why, why)}" for why, n in shown["left_out"].items()) or "none",
             ),
             ("evidence", "; ".join(one["text"] for one in shown["evidence"]) or "none recorded"),

@@ -156,7 +156,7 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
             )
             for group in found.groups
         ]
-        heads = ("MATCH", "LEFT OUT", "GO AGAIN", "IN DOUBT")
+        heads = count_headings(session)
         out.table(("DESTINATION", "LAST REASON", *heads), rows, right=heads)
     if found.selected and found.oldest_at is not None:
         takes = span(round(found.selected * 1e6 / how.rate.per_second))
@@ -176,7 +176,7 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
     if safe:
         out.note(f"safe: {safe:,} may have taken effect, but their receivers have detected duplicates before")
     for why, count in found.left_out.items():
-        out.note(f"left out: {count:,} that {WHY.get(why, why)}")
+        out.note(f"excluded: {count:,} that {WHY.get(why, why)}")
         if why == LeftOut.APPLIED and found.applied:
             these = "them" if count == len(found.applied) else f"the first {len(found.applied)} of them"
             named = " ".join(found.applied)
@@ -224,12 +224,19 @@ def sentence(view: RedriveView, now: int) -> str:
     return f"{what}, {state}: {progress.to_go:,} not sent and still dead-lettered"
 
 
+def count_headings(session: Session) -> tuple[str, ...]:
+    """Return the headings of a preview's counts. Piped output keeps the names that scripts depend on."""
+    if session.out.out.is_terminal:
+        return "MATCH", "EXCLUDED", "TO REPLAY", "IN DOUBT"
+    return "MATCH", "LEFT OUT", "GO AGAIN", "IN DOUBT"
+
+
 def totals(view: RedriveView) -> str:
     """Format a replay's counts as an equation that sums to the number selected."""
     progress = view.progress
     return (
         f"{progress.selected:,} selected = {progress.delivered:,} delivered + {progress.failed:,} failed again + "
-        f"{progress.skipped:,} skipped + {progress.under_way:,} under way + {progress.to_go:,} to go"
+        f"{progress.skipped:,} skipped + {progress.under_way:,} in progress + {progress.to_go:,} remaining"
     )
 
 

@@ -54,7 +54,7 @@ def give_back(tx: Tx, now: int, opened: Opened, seq: int, generation: int, fence
 
     The caller must already have marked the delivery dead. The replay updates its counts in its next step.
     """
-    entry: Params = (AGED, None, "its age ran out before an attempt")
+    entry: Params = (AGED, None, "expired before its first attempt")
     if opened.stopped:
         entry = (None, opened.decided_by, f"{opened.redrive} is {opened.state}: {opened.decided_why}"[:1000])
     tx.run(sql("redrive_letters"), (int_array(tx, [opened.letter]), DeadLetterState.OPEN.value))

@@ -77,7 +77,7 @@ def refused(
 def flag_reason(gate: Gate, called: str, ceiling: int, waiting: int) -> str:
     """Format the reason stored with a delivery accepted above a queue depth limit. Counting stops at the limit."""
     shown = f"more than {ceiling}" if waiting > ceiling else str(waiting)
-    return f"{gate.kind.label} {called}: {shown} waited, {ceiling} may"
+    return f"{gate.kind.label} {called}: {shown} waiting, limit {ceiling}"
 
 
 def flagged_by(reason: str) -> str:

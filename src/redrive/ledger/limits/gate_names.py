@@ -68,7 +68,7 @@ def labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[str, str]:
     """
     rows = [row for row in registry.listed(tx, None) if tenants is None or row.tenant in tenants]
     count = Counter(row.name for row in rows)
-    found = {name: f"{name} (handlers' own)" for name in count}
+    found = {name: f"{name} (job destination)" for name in count}
     for row in rows:
         found[row.destination_id] = row.name if count[row.name] == 1 else f"{row.name} of tenant {row.tenant}"
     return found

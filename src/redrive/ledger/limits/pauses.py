@@ -27,7 +27,7 @@ from redrive.ledger.statements import sql, steady
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Row, Tx
 
-OVER: Final = "its time was over"
+OVER: Final = "the pause expired"
 """Reason stored when a timed pause expires."""
 ENGINE: Final = "redrive"
 CHUNK: Final = 1000

@@ -126,7 +126,7 @@ class Gating:
                     places.append((gate.gate, seq))
                 if gate.breaker != Breaker.CLOSED:
                     kind, name = tx.rows(sql("gate_probe"), (gate.gate, seq, until, now))[0]
-                    why = "its time was over: one delivery tries it"
+                    why = "cooldown ended: sending a trial delivery"
                     tx.run(sql("gate_event_insert"), (now, until, kind, name, "half_open", why))
                     probes.add(seq)
         if places:

@@ -229,8 +229,8 @@ $$;
 CREATE OR REPLACE FUNCTION {schema}.flag_reason_1(kind int, called text, ceiling bigint, waiting bigint)
 RETURNS text LANGUAGE sql IMMUTABLE AS $$
   SELECT CASE kind WHEN 1 THEN 'handler ' WHEN 2 THEN 'destination ' ELSE 'tenant ' END || called || ': ' ||
-         CASE WHEN waiting > ceiling THEN 'more than ' || ceiling ELSE waiting::text END || ' waited, ' ||
-         ceiling || ' may'
+         CASE WHEN waiting > ceiling THEN 'more than ' || ceiling ELSE waiting::text END || ' waiting, limit ' ||
+         ceiling
 $$;
 
 -- Find calls that share a new delivery ID with a rejected call. like_at is the rejected call's index in turned.

@@ -195,7 +195,7 @@ BEGIN
     RETURNING x.kind, x.name, s.seq, s.leased_until
   ), told AS (
     INSERT INTO {schema}.gate_event (at, until_at, kind, name, what, why)
-    SELECT now_us, p.leased_until, p.kind, p.name, 'half_open', 'its time was over: one delivery tries it'
+    SELECT now_us, p.leased_until, p.kind, p.name, 'half_open', 'cooldown ended: sending a trial delivery'
     FROM probe p
   )
   SELECT coalesce(array_agg(p.seq), '{}') INTO probes FROM probe p;
