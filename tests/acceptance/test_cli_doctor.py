@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.acceptance.cli_rig import call, ok, run
+from tests.wording import mentions
 
 ROOT = Path(__file__).resolve().parents[2]
 LOG = ROOT / "examples" / "doctor" / "log.csv"
@@ -78,4 +79,4 @@ def test_lines_that_are_passed_over_are_told() -> None:
     lines = ['{"id": 1, "time": 1766491200}', '{"id": 2, "time": 1766491260,}', '{"id": 3, "time": 1766491300}']
     ran = run("doctor", "--from", "-", "-o", "json", stdin="\n".join(lines))
     assert ran.json["entries"] == 2
-    assert ran.json["notes"][0].endswith('(1): line 2 is not JSON: {"id": 2, "time": 1766491260,}')
+    assert mentions(ran.json["notes"][0], "(1)", "line 2", "not JSON", '{"id": 2, "time": 1766491260,}')

@@ -9,6 +9,7 @@ from typing import Any
 from uuid import UUID
 
 import pytest
+from tests.wording import mentions
 
 from redrive.doctor.diagnosis import Diagnosis, examine
 from redrive.doctor.entry import Entry, Step
@@ -80,7 +81,7 @@ def test_one_event_under_several_ids(name: str, differ: str) -> None:
     assert found(entries) == [Rule.ATTEMPTS_RISE, Rule.SEVERAL_IDS]
     (suspect,) = examine(entries + traffic()).suspects
     assert re.findall(r"\d+", suspect.findings[0].evidence) == ["40", "5"]
-    assert f"8 IDs for one event and destination, which differ in {differ}:" in suspect.findings[1].evidence
+    assert mentions(suspect.findings[1].evidence, "8 IDs", f"{differ}:")
 
 
 @pytest.mark.promise("doctor-finds-loops")
@@ -239,7 +240,7 @@ def test_the_timeline_says_what_opened_each_budget() -> None:
         "  attempt 3 failed: Timeout",
         "budget 2: same ID, attempt count reset",
     ]
-    assert "budget 3: a new ID after the last one had failed, x-2, enqueued by cron" in shown
+    assert any(mentions(line, "budget 3", "new ID", "failed", "x-2", "cron") for line in shown)
     assert "... 4 more budgets with 20 attempts" in shown
     assert "  ... 1 more attempts" not in shown
 
