@@ -195,16 +195,18 @@ def test_imports_point_down_and_the_domain_is_pure() -> None:
 def test_an_import_that_breaks_a_contract_is_noticed(tmp_path: Path) -> None:
     contracts = (ROOT / "pyproject.toml").read_text(encoding="utf-8")
     write(tmp_path, "pyproject.toml", contracts)
-    write(tmp_path, "src/redrive/__init__.py", "")
-    layers = tomllib.loads(contracts)["tool"]["importlinter"]["contracts"][0]["layers"]
-    for name in re.findall(r"\w+", " ".join(layers)):
-        write(tmp_path, f"src/redrive/{name}/__init__.py", "")
+    write(tmp_path, "src/redrive/__init__.py", "import redrive.app\n")
+    for contract in tomllib.loads(contracts)["tool"]["importlinter"]["contracts"]:
+        for name in re.findall(r"\w+", " ".join(contract.get("layers", []))):
+            package = contract["containers"][0].replace(".", "/")
+            write(tmp_path, f"src/{package}/{name}/__init__.py", "")
     code, output = lint_imports(tmp_path)
     assert code == 0, output
     for module, source in (
         ("domain/x.py", "import time\n"),
         ("domain/x.py", "import redrive.ledger\n"),
-        ("ledger/x.py", "import redrive.worker\n"),
+        ("ledger/tables/x.py", "import redrive.worker\n"),
+        ("ledger/tables/x.py", "if TYPE_CHECKING:\n    import redrive.ledger.limits\n"),
         ("webhooks/x.py", "import redrive.recovery\n"),
         ("stray.py", ""),
     ):
