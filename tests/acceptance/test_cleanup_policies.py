@@ -374,6 +374,7 @@ def test_how_long_a_sweep_takes_is_said_and_that_its_schedule_leaves_it_too_litt
         with Redrive(shop.url, cleanup=parse_policies(tomllib.loads(POLICY)["cleanup"]), limits=limits) as app:
             async with working(app):
                 await until(lambda: app.sweeps.forecast("notes").bound == "rate")
+                assert app.sweeps.forecast("notes").slots == 12
                 return (await asyncio.to_thread(ok, "sweep", "forecast", "notes")).out
 
     told = asyncio.run(main())

@@ -64,7 +64,7 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
         return
     for guard in rows.graph.guards:
         hold_version(db, guard, "")
-    for check in (_columns, _ages, _releases, hidden_health, _lock_timeout):
+    for check in (_longer_periods, _columns, _ages, _releases, hidden_health, _lock_timeout):
         yield from check(db, policy)
     yield from try_hold(db, rows, policy)
 
@@ -122,6 +122,22 @@ def _unblock(reference: Reference) -> str | None:
         return None
     column = json.dumps(link.columns if link.columns[1:] else link.columns[0])
     return f'to delete both, add {{ table = "{link.table}", column = {column} }} to the children of {link.parent}'
+
+
+def _longer_periods(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
+    """Report policies that select some of the same table's rows in order to keep them for longer."""
+    for peer in policy.peers if policy.deletes else ():
+        if peer.where is None or not peer.deletes or peer.keep_us <= policy.keep_us or peer.database != policy.database:
+            continue
+        if peer.where not in (policy.where or "") and Catalog(db).overlap(peer.table, policy.table):
+            certain = policy.where is None and policy.divide is None and peer.age == policy.age
+            where = (f"({policy.where}) AND " if policy.where else "") + f"({peer.where}) IS NOT TRUE"
+            what = f"{policy.name} {'would' if certain else 'may'} delete rows that {peer.name} keeps for longer"
+            yield (
+                certain,
+                what,
+                f"to exclude them from {policy.name}, set where = {json.dumps(where, ensure_ascii=False)}",
+            )
 
 
 def _columns(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:

@@ -132,7 +132,7 @@ class Conditions:
         *upper, link = node.path
         top = sa.select(*(self.table.c[name] for name in node.path[0].referred)).where(roots).correlate(None)
         tables, joins = self._descend(top.subquery(), upper)
-        return among([(row.c[own], tables[-1].c[referred]) for own, referred in link.pairs], *joins)
+        return among(_paired(link, row, tables[-1]), *joins)
 
     # Tenants
 
@@ -204,7 +204,15 @@ def _fenced(query: Any) -> Any:
 
 def _joined(link: Link, child: FromClause, parent: FromClause) -> Test:
     # With the parent on the left, SQLite uses the same collation as it does for the foreign key.
-    return and_(*(equal(parent.c[referred], child.c[own]) for own, referred in link.pairs))
+    return and_(*(equal(referred, own) for own, referred in _paired(link, child, parent)))
+
+
+def _paired(link: Link, child: FromClause, parent: FromClause) -> list[tuple[ColumnElement[Any], ColumnElement[Any]]]:
+    """Return each of the child's columns with the parent's value for it."""
+    return [
+        (child.c[own], sa.cast(parent.c[referred], TEXT) if own in link.as_text else parent.c[referred])
+        for own, referred in link.pairs
+    ]
 
 
 def _big(number: int) -> ColumnElement[int]:

@@ -12,6 +12,7 @@ from redrive.cleanup.tables import PARTITION, SWEEP
 from redrive.cleanup.target import Target
 from redrive.domain import fairness
 from redrive.domain.gates import Gate, GateKind, Rate
+from redrive.domain.handlers import CLEANUP, cleanup_slots
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import Record
 from redrive.ledger.statements import ledger_now
@@ -59,8 +60,10 @@ def forecast(target: Target, policy: RetentionPolicy, ledger: Ledger, period_us:
     attempt_us = None if took is None else max(1, int(took))
 
     def measure(tx: Tx) -> tuple[int, str | None, int | None]:
-        load = Meter(tx, ledger_now(tx, ledger.estimate())).load(Gate(GateKind.DESTINATION, policy.name))
-        return load.slots, load.rate, load.concurrency
+        meter = Meter(tx, ledger_now(tx, ledger.estimate()))
+        load = meter.load(Gate(GateKind.DESTINATION, policy.name))
+        usable = sum(cleanup_slots(slots) for handlers, slots in meter.fleet if slots and CLEANUP in handlers)
+        return usable, load.rate, load.concurrency
 
     slots, rate, concurrency = ledger.read_sync(measure)
     per_second = None if rate is None else Rate.parse(rate).per_second

@@ -28,6 +28,8 @@ class Link:
     where: str | None = None
     enforced: bool = field(default=True, compare=False)
     """Whether a foreign key backs the link. If so, locking a parent row prevents new rows from referring to it."""
+    as_text: tuple[str, ...] = field(default=(), compare=False)
+    """Text ``columns`` that store integer keys. SQLite uses their index only if the key is converted to text."""
 
     @property
     def pairs(self) -> list[tuple[str, str]]:
@@ -75,6 +77,8 @@ class Reference:
     """Whether it comes from the row's hold table. The row then counts as held rather than blocked."""
     immediate: bool = False
     """Whether the database checks it after each row rather than after the statement."""
+    deferred: bool = False
+    """Whether the database checks it at commit, so that the order of deletions does not matter."""
     unless: list[Node] = field(default_factory=list)
     """Nodes that are deleted early enough. Their rows do not block the root row that they are deleted with."""
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from itertools import combinations
 from typing import Any
 
 import sqlalchemy as sa
@@ -29,11 +31,14 @@ def held(
     if holds.object is None:
         return [any_row(cases, applies)]
     pairs = list(zip(as_tuple(holds.object), protection.names, strict=True))
+    found = names_row(graph, node, protection, rows, cases, applies)
     # A NULL in the object matches any value, so a hold without an object covers its whole tenant.
-    partial = [or_(*(cases.c[own].is_(None) for own, _ in pairs))]
-    if len(pairs) > 1:
-        partial += [or_(cases.c[own].is_(None), folded(cases.c[own]) == folded(rows.c[name])) for own, name in pairs]
-    return [*names_row(graph, node, protection, rows, cases, applies), any_row(cases, applies, *partial)]
+    for size in range(len(pairs)):
+        for given in combinations(pairs, size):
+            partial = and_(applies, *(cases.c[own].is_(None) for own, name in pairs if (own, name) not in given))
+            keys, objects = [folded(rows.c[name]) for _, name in given], [folded(cases.c[own]) for own, _ in given]
+            found.append(_listed(keys, objects, cases, partial) if given else any_row(cases, partial))
+    return found
 
 
 def flagged(hold: RowHold, rows: sa.FromClause, unit: str | None) -> ColumnElement[bool]:
@@ -82,7 +87,9 @@ def names_row(
     kinds = [(graph.types[holds.table][own], graph.types[node.table][name]) for own, name in pairs]
     alike = all(comparable(*pair) for pair in kinds)
     found = []
-    if alike or not graph.is_postgres:
+    if not alike and not graph.is_postgres and all(isinstance(kind, sa.Integer) for _, kind in kinds):
+        found.append(_listed([key for _, key in columns], [own for own, _ in columns], cases, applies))
+    elif alike or not graph.is_postgres:
         found.append(any_row(cases, applies, *(own == key for own, key in columns)))
     if not graph.is_postgres and any(isinstance(kind, sa.String) for _, kind in kinds):
         # SQLite compares with the collation of the left operand, and either column may ignore case.
@@ -97,10 +104,21 @@ def names_row(
     if textual or not alike:
         numeric = [any(isinstance(kind, sa.Integer) for kind in pair) for pair in kinds]
         objects, keys = (list(map(normalised, side, numeric)) for side in zip(*columns, strict=True))
-        listed = sa.tuple_(*keys).in_(sa.select(*objects).where(applies).correlate_except(cases))
         needed = or_(*map(may_be_uuid, textual)) if alike else sa.true()
-        found.append(sa.case((and_(needed, listed), sa.true()), else_=sa.false()))
+        found.append(_listed(keys, objects, cases, applies, needed))
     return found
+
+
+def _listed(
+    keys: Sequence[ColumnElement[Any]],
+    objects: Sequence[ColumnElement[Any]],
+    cases: sa.FromClause,
+    applies: ColumnElement[bool],
+    *only_if: ColumnElement[bool],
+) -> ColumnElement[bool]:
+    """Match holds without an index. Unlike EXISTS, this reads the hold table once rather than once for each row."""
+    listed = sa.tuple_(*keys).in_(sa.select(*objects).where(applies).correlate_except(cases))
+    return sa.case((and_(*only_if, listed), sa.true()), else_=sa.false())
 
 
 def _not_false(where: str | None) -> ColumnElement[bool]:

@@ -65,6 +65,11 @@ def measure(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
     )
     limit = policy.max_share or 1.0
     over = " and ".join(str(one) for one in tables if one.share > limit)
+    # Deleting the leaves of a tree unblocks their parents within the same sweep.
+    root = tables[0]
+    most = root.affected + found.counts.blocked_by.get(root.table, 0)
+    if not over and root.affected and (share := most / root.total) > limit:
+        over = f"up to {TableImpact(root.table, most, root.total, share)}"
     return Impact(
         policy=policy.name,
         action=action,

@@ -6,6 +6,8 @@ import json
 from collections.abc import Sequence
 from dataclasses import replace
 
+import sqlalchemy as sa
+
 from redrive.cleanup.graph import Link, TenantPath
 from redrive.cleanup.policy import Child, RetentionPolicy, Via, as_tuple
 from redrive.cleanup.references import Catalog, ForeignKey
@@ -58,15 +60,29 @@ def _child_link(catalog: Catalog, parent: str, key: tuple[str, ...], child: Chil
     elsewhere = [one for one in outgoing if set(columns) <= set(one.columns)]
     if elsewhere and not any((one.to, to) in declared for one in elsewhere for own, to in one.pairs if own in columns):
         raise _mismatch(link, to_parent)
-    if child.where is None:
-        for column in () if elsewhere else columns:
-            if kind := catalog.type_column(table, column):
-                what = f"{table}.{column} looks polymorphic: rows with any {kind} would be deleted"
-                hint = f"""add where = "{kind} = '...'" to the child, or where = "true" if all rows refer to {parent}"""
-                raise ConfigError(what, param="children", hint=hint)
-        if any(set(key) <= set(one.referred) for one in to_parent):
-            raise _mismatch(link, to_parent, f', or add where = "true" if both columns refer to {parent}')
-    return link
+    if not elsewhere:
+        _check_polymorphic(catalog, link)
+    if child.where is None and any(set(key) <= set(one.referred) for one in to_parent):
+        raise _mismatch(link, to_parent, f', or add where = "true" if both columns refer to {parent}')
+    as_text = (
+        own
+        for own, referred in link.pairs
+        if isinstance(catalog.columns(table)[own], sa.String)
+        and isinstance(catalog.columns(parent)[referred], sa.Integer)
+    )
+    return replace(link, as_text=tuple(as_text))
+
+
+def _check_polymorphic(catalog: Catalog, link: Link) -> None:
+    """Require a polymorphic child's condition to test its type column, unless it is an explicit ``true``."""
+    where = (link.where or "").lower()
+    for column in () if where == "true" else link.columns:
+        if (kind := catalog.type_column(link.table, column)) and kind.lower() not in where:
+            what = f"{link.table}.{column} looks polymorphic: rows with any {kind} would be deleted"
+            hint = (
+                f"""add where = "{kind} = '...'" to the child, or where = "true" if all rows refer to {link.parent}"""
+            )
+            raise ConfigError(what, param="children", hint=hint)
 
 
 def _mismatch(link: Link, candidates: Sequence[ForeignKey], alternative: str = "") -> ConfigError:

@@ -26,6 +26,8 @@ class ForeignKey:
     referred: tuple[str, ...]
     action: str
     """The ON DELETE action, such as ``CASCADE``."""
+    deferred: bool = False
+    """Whether the key is checked at commit."""
 
     @property
     def pairs(self) -> set[tuple[str, str]]:
@@ -76,6 +78,8 @@ class Catalog:
         """Return the column that makes a reference polymorphic, such as ``record_type`` for ``record_id``."""
         stem = re.sub(r"_?(uuid|id|pk|key)$", "", column.lower()).replace("_", "")
         pattern = rf"{re.escape(stem)}((content)?type|kind|class|model|table)(id|name)?"
+        if stem.endswith("object"):  # Django's generic relations
+            pattern += rf"|{re.escape(stem.removesuffix('object'))}((content)?type|ct)(id)?"
         if stem in ("object", "record", "row", "entity"):
             pattern += "|contenttype(id)?|(table|model)(name)?"
         found = (name for name in self.columns(table) if re.fullmatch(pattern, name.lower().replace("_", "")))
@@ -168,10 +172,10 @@ class Catalog:
         found = []
         rows = self.db.execute(statement("foreign_keys", dialect_of(self.db))).all()
         for (table, _), pairs in groupby(rows, key=lambda row: (row[0], row[1])):
-            _, _, own, to, referred, action = zip(*pairs, strict=True)
+            _, _, own, to, referred, action, deferred = zip(*pairs, strict=True)
             parent = _unquoted(to[0]) if self.is_postgres else self.known_as(to[0])
             if self.is_postgres or (all(referred) and self._inspector.has_table(parent)):
-                found.append(ForeignKey(_unquoted(table), own, parent, referred, action[0]))
+                found.append(ForeignKey(_unquoted(table), own, parent, referred, action[0], bool(deferred[0])))
         return found
 
     def _normalised(self, key: ForeignKey) -> ForeignKey:

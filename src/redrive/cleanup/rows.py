@@ -189,7 +189,9 @@ class Rows:
         column, kind = self._table.c[name], self.graph.types[self.policy.table][name]
         if times.is_flag(name, kind):
             return {column: _constant(column, 1)}
-        return {column: times.now(column, self.policy.unit if isinstance(kind, NUMBERS) else None)}
+        # On SQLite, Prisma stores numbers in DATETIME columns.
+        numeric = isinstance(kind, (*NUMBERS, type(self.graph.types[self.policy.table][self.policy.age])))
+        return {column: times.now(column, self.policy.unit if numeric else None)}
 
     # Counting
 

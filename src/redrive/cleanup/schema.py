@@ -77,7 +77,8 @@ class _Builder:
         for position, node in enumerate(order):
             for one in node.references:
                 earlier = order[: position if one.immediate and node.path else position + 1]
-                one.unless = [other for other in earlier if one.link.table in catalog.parts(other.table)]
+                deleted = order if one.deferred else earlier
+                one.unless = [other for other in deleted if one.link.table in catalog.parts(other.table)]
         unique = catalog.is_unique(root.table, key)
         return Graph(
             policy, root, key, unique, self._tenant, order[:-1], self._nullified, catalog.types, catalog.is_postgres
@@ -167,7 +168,7 @@ class _Builder:
             node.children.append(self._node(key.table, (*node.path, link), None))
         elif cascades or self._policy.function is None:  # a function may remove the referring rows itself
             is_hold = any(self._is_hold_key(one, key) for one in node.protections)
-            node.references.append(Reference(link, is_hold, immediate=key.action == "RESTRICT"))
+            node.references.append(Reference(link, is_hold, immediate=key.action == "RESTRICT", deferred=key.deferred))
 
     def _cannot_descend(self, node: Node, table: str) -> str | None:
         """Return the reason why rows of a table must not be deleted together with a node's rows, if there is one."""

@@ -104,12 +104,22 @@ def _affected(rows: Rows, scope: Scope) -> Any:
     found = {}
     for name in _child_tables(rows):
         table = rows.graph.table(name)
-        paths = (
-            and_(rows.conditions.under(node, table, rows.free(scope)), condition(node.path[-1].where))
-            for node in rows.graph.nodes
-            if node.table == name
-        )
-        found[name] = _count(table).where(or_(*paths))
+        nodes = [node for node in rows.graph.nodes if node.table == name]
+        links = [node.path[-1] for node in nodes]
+        paths = [
+            and_(rows.conditions.under(node, table, rows.free(scope)), condition(node.path[-1].where)) for node in nodes
+        ]
+        if len(paths) == 1:
+            found[name] = _count(table).where(*paths)
+            continue
+        # An OR of the paths would scan the table for every tenant. Instead, group the rows that no path tells apart,
+        # and let UNION drop the repeated groups.
+        columns = dict.fromkeys(column for link in links for column in link.columns)
+        traits = [*(table.c[column] for column in columns), *(condition(link.where) for link in links if link.where)]
+        groups = sa.select(sa.func.count().label("size"), *(one.label(f"{n}trait") for n, one in enumerate(traits)))
+        groups = groups.group_by(*(sa.literal_column(str(n + 2)) for n in range(len(traits))))
+        size = sa.union(*map(groups.where, paths)).subquery().c.size
+        found[name] = sa.select(sa.cast(sa.func.coalesce(sa.func.sum(size), 0), sa.BigInteger()))
     return found
 
 

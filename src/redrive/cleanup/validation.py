@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from typing import Any, Final, NamedTuple
 
@@ -35,7 +36,12 @@ _MEANS_OPEN: Final = re.compile(
 _MEANS_ENDED: Final = re.compile(
     r"(is)?(legal)?(hold|case)?(is)?(released|closed|lifted|ended|inactive|disabled|revoked|expired|deleted)(flag)?"
 )
-_MEANS_START: Final = re.compile(r".*((held|hold|placed|locked|frozen|created|started)at|since)")
+_MEANS_START: Final = re.compile(
+    r"(?!.*(until|till|through|(?<!susp)end|expir|releas|lift))"
+    r".*((held|hold|ed|set|frozen)(at|on)|date|time|timestamp|since|from|(start|begin)s?(at|on)?)"
+)
+_QUOTED: Final = re.compile(r"""--[^\n]*|/\*.*?\*/|'[^']*'|"([^"`]+)["]""", re.DOTALL)
+"""A comment, a string, or a name in double quotes."""
 
 
 def check_columns(catalog: Catalog, table: str, *names: str | None, allowed: Allowed | None = None) -> None:
@@ -53,8 +59,10 @@ def check_condition(catalog: Catalog, table: str, where: str | None) -> None:
     """Check a condition against its table alone. Inside a larger query, a wrong name could match another table."""
     if where is None:
         return
+    # SQLite reads an unknown name in double quotes as a string, but rejects it in backticks.
+    strict = where if catalog.is_postgres else _QUOTED.sub(lambda one: f"`{one[1]}`" if one[1] else one[0], where)
     # Without parentheses around it, text such as "a) OR (b" is a syntax error.
-    bare = sa.case((sa.literal_column(f"{where}\n"), 1))
+    bare = sa.case((sa.literal_column(f"{strict}\n"), 1))
     try:
         with catalog.db.begin_nested():
             catalog.db.execute(sa.select(bare).select_from(table_of(table, {})).where(condition(where)).limit(0)).all()
@@ -62,7 +70,7 @@ def check_condition(catalog: Catalog, table: str, where: str | None) -> None:
         if catalog.is_postgres and isinstance(exc, sa.exc.OperationalError):
             raise  # a lock timeout or a lost connection is not the policy's fault
         reason = str(exc.orig).partition("\n")[0]
-        hint = f"write one SQL condition over the columns of {table}"
+        hint = f"write one SQL condition over the columns of {table}, with strings in single quotes"
         raise ConfigError(f"where = {where!r} is not valid for {table}: {reason}", param="where", hint=hint) from None
 
 
@@ -107,9 +115,12 @@ def check_row_hold(catalog: Catalog, table: str, hold: RowHold) -> None:
     """Check a hold that is stored on the row."""
     check_columns(catalog, table, hold.column, allowed=_FLAG_OR_TIME)
     check_condition(catalog, table, hold.where)
+    if hold.column is None or isinstance(catalog.columns(table)[hold.column], sa.Boolean):
+        return
     if _is_named(hold.column, _MEANS_START):
+        where = json.dumps(f"{catalog.db.dialect.identifier_preparer.quote(hold.column)} IS NOT NULL")
         what = f"{table}.{hold.column} looks like the start of a hold, but holds.column is read as its end"
-        raise ConfigError(what, param="holds", hint=f'use holds = {{ where = "{hold.column} IS NOT NULL" }}')
+        raise ConfigError(what, param="holds", hint=f"use holds = {{ where = {where} }}")
 
 
 def check_hold_table(catalog: Catalog, table: str, holds: Holds, names: tuple[str, ...], unit: str | None) -> None:
@@ -121,6 +132,8 @@ def check_hold_table(catalog: Catalog, table: str, holds: Holds, names: tuple[st
         what = f"cannot tell which columns of {table} are stored in {holds.table} ({', '.join(objects)})"
         raise ConfigError(what, param="holds", hint="list them in holds.names, in the order of holds.object")
     check_columns(catalog, table, *names)
+    if holds.names is None:
+        _check_default_names(catalog, table, holds, names)
     for option, column, opposite, pattern in (
         ("released", holds.released, "active", _MEANS_OPEN),
         ("active", holds.active, "released", _MEANS_ENDED),
@@ -139,6 +152,25 @@ def check_hold_table(catalog: Catalog, table: str, holds: Holds, names: tuple[st
             raise ConfigError(what, param="holds", hint="make both columns citext, or neither")
     if holds.tenant is not None:
         check_tenant(catalog, holds.table, holds.tenant)
+
+
+def _check_default_names(catalog: Catalog, table: str, holds: Holds, names: tuple[str, ...]) -> None:
+    """Refuse to match holds by the key if their foreign key shows that they identify rows by other columns."""
+    objects, candidates = as_tuple(holds.object), []
+    for key in catalog.of(holds.table):
+        if set(objects) <= set(key.columns):
+            referred = tuple(dict(key.pairs)[name] for name in objects)
+            if catalog.overlap(key.to, table):
+                candidates.append(referred)
+                continue
+            for own in catalog.of(table):
+                if own.to == key.to and set(referred) <= set(own.referred):
+                    candidates.append(tuple(own.columns[own.referred.index(name)] for name in referred))
+    if candidates and names not in candidates:
+        right = candidates[0]
+        what = f"{holds.table}.{', '.join(objects)} does not refer to {table}.{', '.join(names)}"
+        hint = f"add names = {json.dumps(right if right[1:] else right[0])} to the hold source"
+        raise ConfigError(f"{what}: the wrong rows would be held", param="holds", hint=hint)
 
 
 def _is_named(column: str | None, pattern: re.Pattern[str]) -> bool:

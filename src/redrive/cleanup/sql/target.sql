@@ -111,12 +111,14 @@ SELECT
     (SELECT coalesce(sum(changes), 0) FROM redrive_hold_change WHERE tenant IN ('', lower(:tenant)))
 
 -- name: foreign_keys (postgres)
--- One row per column pair: table, constraint ID, column, referenced table and column, and ON DELETE action. Omits keys
--- that a partition inherits from its parent, but keeps those that reference a partition through its parent.
+-- One row per column pair: table, constraint ID, column, referenced table and column, ON DELETE action, and whether the
+-- key is checked at commit. Omits keys that a partition inherits from its parent, but keeps those that reference a
+-- partition through its parent.
 SELECT
     CAST(CAST(conrelid AS regclass) AS text), CAST(found.oid AS bigint), own.attname,
     CAST(CAST(confrelid AS regclass) AS text), other.attname,
-    CASE confdeltype WHEN 'c' THEN 'CASCADE' WHEN 'n' THEN 'SET NULL' WHEN 'd' THEN 'SET DEFAULT' ELSE 'NO ACTION' END
+    CASE confdeltype WHEN 'c' THEN 'CASCADE' WHEN 'n' THEN 'SET NULL' WHEN 'd' THEN 'SET DEFAULT' ELSE 'NO ACTION' END,
+    condeferred AND confdeltype = 'a'
 FROM pg_constraint AS found
 CROSS JOIN unnest(conkey, confkey) WITH ORDINALITY AS pair (own, other, place)
 JOIN pg_attribute AS own ON own.attrelid = conrelid AND own.attnum = pair.own
@@ -126,9 +128,13 @@ WHERE contype = 'f' AND NOT EXISTS (
 ORDER BY 1, 2, place
 
 -- name: foreign_keys (sqlite)
+-- SQLite does not report which keys are deferred. They count as deferred if all of the table's keys are, as in Django.
 SELECT
     one.name, found.id, found."from", found."table",
-    coalesce(found."to", (SELECT name FROM pragma_table_info(found."table") WHERE pk = found.seq + 1)), found.on_delete
+    coalesce(found."to", (SELECT name FROM pragma_table_info(found."table") WHERE pk = found.seq + 1)), found.on_delete,
+    found.on_delete = 'NO ACTION'
+        AND length(one.sql) - length(replace(upper(one.sql), 'INITIALLY DEFERRED', ''))
+            = length('INITIALLY DEFERRED') * (SELECT count(DISTINCT id) FROM pragma_foreign_key_list(one.name))
 FROM sqlite_master AS one, pragma_foreign_key_list(one.name) AS found
 WHERE one.type = 'table'
 ORDER BY one.name, found.id, found.seq
