@@ -189,4 +189,15 @@ def forward(old: str) -> Callable[[str], Any]:
     return lookup
 
 
+def lazy_names(module: str, source: str, *names: str) -> Callable[[str], Any]:
+    """Return a ``__getattr__`` for ``module`` that imports some names from ``source`` on first use."""
+
+    def lookup(name: str) -> Any:
+        if name not in names:
+            raise AttributeError(f"module {module!r} has no attribute {name!r}")
+        return getattr(import_module(source), name)
+
+    return lookup
+
+
 sys.meta_path.append(_Aliases())

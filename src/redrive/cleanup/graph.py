@@ -6,7 +6,7 @@ once for each path that leads to it. Any other foreign key into the tree is a re
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 
@@ -121,9 +121,9 @@ class Graph:
     types: Mapping[str, Types]
     is_postgres: bool
 
-    def table(self, name: str) -> sa.TableClause:
-        """Build a new clause for one of the tables."""
-        types = self.types[name]
+    def table(self, name: str, columns: Iterable[str] | None = None) -> sa.TableClause:
+        """Build a new clause for one of the tables, by default with all its columns."""
+        types = self.types[name] if columns is None else {one: self.types[name][one] for one in columns}
         return table_of(name, types if self.is_postgres else dict.fromkeys(types, NullType()))
 
     @cached_property
@@ -201,7 +201,7 @@ class Graph:
     def subject(self) -> str:
         """The policy's subject, plus the holds that it does not mention."""
         policy = self.policy
-        shared = (*policy.others, *(one for child in policy.children for one in child.sources))
+        shared = (*policy.others, *policy.child_sources)
         mentioned = {_term(one.table, one.holds) for one in shared}
         mentioned |= {_term(policy.table, holds) for holds in policy.all_holds}
         return "; ".join([policy.subject, *sorted(self._hold_terms - mentioned)])
@@ -214,6 +214,30 @@ class Graph:
     @cached_property
     def _hold_terms(self) -> set[str]:
         return {_term(node.table, one.holds) for node in self.nodes for one in node.protections}
+
+    # Kept for callers of earlier releases
+
+    @property
+    def by_text(self) -> frozenset[Holds]:
+        """The hold sources on SQLite that refer to a text column."""
+        return frozenset(
+            one.holds
+            for node in self.nodes
+            for one in node.protections
+            if isinstance(one.holds, Holds) and not self.is_postgres
+            if any(isinstance(self.types[node.table][name], sa.String) for name in one.names)
+        )
+
+    @property
+    def closed_too(self) -> frozenset[Holds]:
+        """The hold sources whose foreign key keeps a row after the hold is released."""
+        return frozenset(
+            one.holds
+            for node in self.nodes
+            for one in node.protections
+            if isinstance(one.holds, Holds)
+            if any(key.is_hold and last_name(key.link.table) == last_name(one.holds.table) for key in node.references)
+        )
 
 
 def _term(table: str, holds: Holds | RowHold) -> str:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import combinations
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, and_, func, or_
 
+from redrive._compat import lazy_names
 from redrive.cleanup.columns import any_row, comparable, condition
 from redrive.cleanup.graph import Graph, Node, Protection
 from redrive.cleanup.identifiers import folded, may_be_uuid, normalised
@@ -123,3 +124,9 @@ def _listed(
 
 def _not_false(where: str | None) -> ColumnElement[bool]:
     return sa.true() if where is None else func.coalesce(condition(where), sa.true())
+
+
+if TYPE_CHECKING:
+    from redrive.cleanup.legacy import unheld as unheld
+else:
+    __getattr__ = lazy_names(__name__, "redrive.cleanup.legacy", "unheld")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import sqlite3
+from contextlib import suppress
 from typing import Any, Final
 from uuid import UUID
 
@@ -47,6 +48,13 @@ def spellings(tenant: str) -> list[str]:
 def register(connection: sqlite3.Connection) -> None:
     """Define :func:`normalised` on a SQLite connection. Written in SQL, it would exceed the parser's nesting limit."""
     connection.create_function("redrive_normalised", 1, _normalise, deterministic=True)
+
+
+def ensure_registered(db: sa.Connection) -> None:
+    """Call :func:`register` if ``db`` is a SQLite connection, which the application may have opened itself."""
+    if isinstance(connection := db.connection.driver_connection, sqlite3.Connection):
+        with suppress(sqlite3.OperationalError):  # already defined, and a statement is running
+            register(connection)
 
 
 def _normalise(value: object) -> str | None:

@@ -101,6 +101,11 @@ class HoldSource:
     elsewhere: bool = False
     """Whether that policy has a different ``database`` setting, which may still refer to the same database."""
 
+    @property
+    def named(self) -> Columns:
+        """The columns of ``table`` that holds refer to."""
+        return (self.holds.names if isinstance(self.holds, Holds) else None) or self.key
+
 
 @dataclass(frozen=True, slots=True)
 class Child:
@@ -203,6 +208,26 @@ class RetentionPolicy:
         return self.extra_holds if self.holds is None else (self.holds, *self.extra_holds)
 
     @property
+    def source(self) -> HoldSource | None:
+        """The source for ``holds``, if there is a hold table."""
+        return None if self.holds is None else _sources(self)[0]
+
+    @property
+    def row_sources(self) -> tuple[HoldSource, ...]:
+        """The hold sources that any policy declares on a table of this name."""
+        return (*_sources(self), *self.others)
+
+    @property
+    def child_sources(self) -> tuple[HoldSource, ...]:
+        """The hold sources that other policies declare on the direct children."""
+        return tuple(source for child in self.children for source in child.sources)
+
+    @property
+    def sources(self) -> tuple[HoldSource, ...]:
+        """Both :attr:`row_sources` and :attr:`child_sources`."""
+        return (*self.row_sources, *self.child_sources)
+
+    @property
     def deletes(self) -> bool:
         """Whether rows leave the table, as opposed to being anonymised or soft-deleted."""
         return not self.anonymise and self.soft_delete is None
@@ -237,7 +262,7 @@ class RetentionPolicy:
             about += ["anonymise", *sorted(name for name, _ in self.anonymise)]
         elif self.soft_delete is not None:
             about += ["soft_delete", self.soft_delete]
-        held = {f"{one.table} {one.tenant} {terms(one.holds)}" for child in self.children for one in child.sources}
+        held = {f"{one.table} {one.tenant} {terms(one.holds)}" for one in self.child_sources}
         return "; ".join([" ".join(about), *sorted(held)])
 
     def may_do(self, subject: str) -> bool:

@@ -17,10 +17,10 @@ from sqlalchemy import ColumnElement, Connection, and_, or_
 from sqlalchemy.dialects.postgresql import aggregate_order_by, array
 
 from redrive.cleanup import times
-from redrive.cleanup.columns import NUMBERS, TEXT, any_row, condition, equal, is_typed, parameter, read, uncut
+from redrive.cleanup.columns import NUMBERS, TEXT, any_row, condition, equal, is_typed, parameter, read, table_of, uncut
 from redrive.cleanup.conditions import Conditions, Test, among
 from redrive.cleanup.graph import Graph
-from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.policy import Child, RetentionPolicy, as_tuple
 from redrive.cleanup.schema import read_schema
 from redrive.cleanup.scope import ALL_ROWS, Counts, Key, Place, Scope, Value
 
@@ -57,9 +57,9 @@ class Rows:
     Further parameters are passed by name: ``limit``, ``keys``, and the ``inner`` and ``outer`` keys of an HMAC.
     """
 
-    def __init__(self, graph: Graph) -> None:
-        self.graph = graph
-        self.policy = graph.policy
+    def __init__(self, policy: RetentionPolicy, schema: Graph) -> None:
+        self.graph = self.schema = graph = schema
+        self.policy = policy
         self.conditions = Conditions(graph)
         self.built: dict[tuple[object, ...], Any] = {}
         self._table = self.conditions.table
@@ -71,7 +71,7 @@ class Rows:
     @classmethod
     def of(cls, db: Connection, policy: RetentionPolicy) -> Self:
         """Reflect the schema. Raises :class:`ConfigError` if the policy cannot run safely on it."""
-        return cls(read_schema(db, policy))
+        return cls(policy, read_schema(db, policy))
 
     # Selecting and locking
 
@@ -331,15 +331,20 @@ class Rows:
     @cached_property
     def among_keys(self) -> Test:
         """The test that a row has one of the ``keys``."""
+        return self._has_key(self._key)
+
+    def _has_key(self, columns: Sequence[ColumnElement[Any]]) -> Test:
         key, listed = self._key, self._listed()
         if not self.graph.is_postgres:
             parts = [sa.func.json_extract(listed, f"$[{n}]") for n in range(len(key))] if key[1:] else [listed]
-            return sa.tuple_(*key).in_(sa.select(*parts))
+            return sa.tuple_(*columns).in_(sa.select(*parts))
         if len(key) == 1:
-            return key[0] == sa.any_(sa.cast(sa.bindparam("1keys", type_=sa.ARRAY(TEXT)), sa.ARRAY(uncut(key[0].type))))
+            return columns[0] == sa.any_(
+                sa.cast(sa.bindparam("1keys", type_=sa.ARRAY(TEXT)), sa.ARRAY(uncut(key[0].type)))
+            )
         values = sa.cast(listed, sa.JSON())
         typed = (sa.cast(values[n].as_string(), uncut(column.type)) for n, column in enumerate(key))
-        return sa.tuple_(*key).in_(sa.select(*typed))
+        return sa.tuple_(*columns).in_(sa.select(*typed))
 
     def _listed(self) -> Any:
         """Return a column with one row for each of the ``keys``. A composite key is a JSON array."""
@@ -362,6 +367,24 @@ class Rows:
         as_of = scope.cutoff_at + self.policy.keep_us if scope.as_of is None else scope.as_of
         found |= {"cutoff": scope.cutoff_at, "since": scope.since_at, "as_of": as_of, **more}
         return {f"1{name}": value for name, value in found.items()}
+
+    # Kept for callers of earlier releases
+
+    @property
+    def held_by_key(self) -> bool:
+        """Whether holds refer to rows only by key, so that updating a row cannot bring it under a hold."""
+        return all(one.names == self.graph.key for one in self.graph.root.protections)
+
+    def lock_children(self, child: Child, keys: Sequence[Value]) -> Asked:
+        """Lock one child table's rows for ``keys``."""
+        deletion, parameters = self.remove_children(child, keys)
+        return _locked(sa.select(deletion.table).where(deletion.whereclause)), parameters
+
+    def remove_children(self, child: Child, keys: Sequence[Value]) -> Asked:
+        """Delete one child table's rows for ``keys``, without checking holds."""
+        table = table_of(child.table, dict.fromkeys(as_tuple(child.column), sa.types.NullType()))
+        deletion = sa.delete(table).where(self._has_key(list(table.c)), condition(child.where))
+        return deletion, self.parameters(Scope("", 0), keys)
 
 
 def key_of(columns: Sequence[Value]) -> Key:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from sqlalchemy import Connection
 
-from redrive.cleanup import validation
+from redrive._compat import lazy_names
+from redrive.cleanup import identifiers, validation
 from redrive.cleanup.columns import has_columns
 from redrive.cleanup.graph import Graph, Link, Node, Protection, Reference, Retention, TenantPath
 from redrive.cleanup.links import declared_path, tenant_path
@@ -22,6 +23,7 @@ MAX_NODES: Final = 500
 
 def read_schema(db: Connection, policy: RetentionPolicy) -> Graph:
     """Build a policy's graph. Raises :class:`ConfigError` if the policy cannot run safely on this schema."""
+    identifiers.ensure_registered(db)
     return _Builder(Catalog(db), policy).build()
 
 
@@ -243,3 +245,11 @@ def _named_by(holds: Holds, key: tuple[str, ...], policy: RetentionPolicy) -> tu
         if len(key) > len(as_tuple(holds.object)):
             key = tuple(name for name in key if name != implied)
     return key if holds.object else ()
+
+
+if TYPE_CHECKING:
+    from redrive.cleanup.legacy import Schema as Schema
+    from redrive.cleanup.legacy import columns_of as columns_of
+    from redrive.cleanup.legacy import with_sources_here as with_sources_here
+else:
+    __getattr__ = lazy_names(__name__, "redrive.cleanup.legacy", "Schema", "columns_of", "with_sources_here")

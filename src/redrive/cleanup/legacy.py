@@ -1,0 +1,139 @@
+"""Adapters for names that earlier releases exported from ``holds``, ``references`` and ``schema``.
+
+Sweeps do not use them. They describe only single-column keys, hold tables and direct children.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+
+import sqlalchemy as sa
+from sqlalchemy import ColumnElement, Connection
+from sqlalchemy.types import NullType
+
+from redrive.cleanup.columns import TEXT, Types, any_row, has_columns, is_typed, parameter, table_of
+from redrive.cleanup.graph import Graph, Node, Protection
+from redrive.cleanup.holds import held
+from redrive.cleanup.identifiers import folded
+from redrive.cleanup.policy import Holds, HoldSource, RetentionPolicy, as_tuple
+from redrive.cleanup.references import Catalog, ForeignKey
+from redrive.cleanup.schema import read_schema
+
+
+@dataclass(frozen=True, slots=True)
+class Schema:
+    """The subset of :class:`Graph` that :func:`unheld` needs."""
+
+    types: Mapping[str, Types]
+    by_text: frozenset[Holds]
+    closed_too: frozenset[Holds]
+
+    def table(self, name: str, columns: Iterable[str]) -> sa.TableClause:
+        """Build a clause with some of a table's columns."""
+        return table_of(name, {column: self.types.get(name, {}).get(column, NullType()) for column in columns})
+
+
+class ForeignKeys:
+    """The foreign keys of a database. Superseded by :class:`Catalog`."""
+
+    def __init__(self, db: Connection) -> None:
+        self.catalog = Catalog(db)
+        self.to, self.of = self.catalog.to, self.catalog.of
+
+    def known_as(self, table: str) -> str:
+        """Return a table's canonical name, in lower case on SQLite."""
+        return self._fold(self.catalog.known_as(table))
+
+    def cases(self, policy: RetentionPolicy) -> set[str]:
+        """Return the hold tables that protect a policy's rows."""
+        return {self.known_as(one.holds.table) for one in policy.sources if isinstance(one.holds, Holds)}
+
+    def column(self, key: ForeignKey, referred: str) -> str | None:
+        """Return the column of a foreign key that refers to ``referred``."""
+        return next((own for own, other in key.pairs if self._fold(other) == self._fold(referred)), None)
+
+    def sharing(self, table: str, key: str) -> str | None:
+        """Return the partitioned table that contains ``table``, if ``key`` is not unique across it."""
+        return next((one for one in self.catalog.partition_of(table) if not self.catalog.is_unique(one, [key])), None)
+
+    def _fold(self, name: str) -> str:
+        return name if self.catalog.is_postgres else name.lower()
+
+
+def known_as(db: Connection, table: str) -> str:
+    """Return a table's canonical name, in lower case on SQLite."""
+    return ForeignKeys(db).known_as(table)
+
+
+def check_children(keys: ForeignKeys, policy: RetentionPolicy) -> None:
+    """Raise :class:`ConfigError` if the policy or its children do not fit the schema."""
+    read_schema(keys.catalog.db, policy)
+
+
+def keeping_cases(keys: ForeignKeys, policy: RetentionPolicy) -> dict[Holds, ForeignKey]:
+    """Return the hold sources whose foreign key keeps a row after the hold is released, each with that key."""
+    return {
+        source.holds: key
+        for source in (policy.sources if policy.deletes and policy.function is None else policy.child_sources)
+        if isinstance(source.holds, Holds)
+        for key in keys.to(source.table)
+        if key.action != "SET NULL" and keys.catalog.overlap(key.table, source.holds.table)
+        if tuple(keys.column(key, name) for name in as_tuple(source.named)) == as_tuple(source.holds.object)
+    }
+
+
+def with_sources_here(db: Connection, policy: RetentionPolicy) -> RetentionPolicy:
+    """Return the policy without the hold sources of same-named tables in other schemas or databases."""
+    catalog = Catalog(db)
+
+    def here(table: str, sources: Iterable[HoldSource]) -> tuple[HoldSource, ...]:
+        return tuple(
+            replace(one, table=table, elsewhere=False)
+            for one in sources
+            if not one.elsewhere or all(has_columns(db, name, columns_of(one, name)) for name, _ in _columns(one))
+            if catalog.overlap(one.table, table)
+        )
+
+    children = tuple(replace(child, sources=here(child.table, child.sources)) for child in policy.children)
+    return replace(policy, others=here(policy.table, policy.others), children=children)
+
+
+def columns_of(one: RetentionPolicy | HoldSource, table: str) -> set[str]:
+    """Return the columns of a table that a policy or hold source names."""
+    return {column for name, columns in _columns(one) if name == table for column in columns if isinstance(column, str)}
+
+
+def _columns(one: RetentionPolicy | HoldSource) -> Iterator[tuple[str, Iterable[object]]]:
+    yield one.table, (*as_tuple(one.key), one.tenant, one.age)
+    if isinstance(one, RetentionPolicy):
+        yield one.table, dict(one.anonymise)
+        yield from (found for source in one.sources for found in _columns(source))
+        yield from ((child.table, as_tuple(child.column)) for child in one.children)
+        if one.tenants is not None:
+            yield one.tenants.table, [one.tenants.column]
+    elif isinstance(holds := one.holds, Holds):
+        yield one.table, as_tuple(one.named)
+        yield holds.table, (*as_tuple(holds.object), holds.tenant, holds.released, holds.active)
+
+
+def unheld(source: HoldSource, rows: sa.TableClause, schema: Schema | Graph) -> ColumnElement[bool]:
+    """Test whether a row is free of a hold table's holds. The tenant is the parameter ``1tenant``."""
+    holds, named = source.holds, source.named
+    if not (isinstance(holds, Holds) and isinstance(holds.object, str) and isinstance(named, str)):
+        raise TypeError("unheld() needs a hold table with one object column; use Rows.conditions.free instead")
+    cases = schema.table(holds.table, columns_of(source, holds.table)).alias()
+    default = TEXT if holds in schema.by_text else NullType()
+    types = {
+        table: schema.types.get(table) or dict.fromkeys(columns_of(source, table), default)
+        for table in (source.table, holds.table)
+    }
+    node, tenant = Node(source.table, (), declared=True), rows.c[str(source.tenant)]
+    policy = RetentionPolicy("", source.table, source.tenant, source.age, 0, holds)
+    graph = Graph(policy, node, as_tuple(source.key), True, None, [], [], types, is_typed(tenant))
+    tests = held(
+        graph, node, Protection(holds, (named,), source.unit, None), rows, folded(parameter(tenant, "1tenant"))
+    )
+    if holds in schema.closed_too:
+        tests.append(any_row(cases, rows.c[named] == cases.c[holds.object]))
+    return sa.and_(*(~test for test in tests))
