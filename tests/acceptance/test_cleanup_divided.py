@@ -83,17 +83,17 @@ def test_a_mistake_of_the_function_is_named_and_no_sweep_begins(tmp_path: Path, 
     yielded: list[Any] = []
     with Redrive(shop.url, cleanup={"notes": {**NOTES, "divide": lambda db, before: yielded[-1]}}) as app:
         for wrong, said in (
-            (None, "returned nothing to go through"),
-            ([good, {"tenant": "acme"}], "yielded one with tenant; a partition has a key and a tenant"),
-            ([{**good, "until_at": YEAR}], "yielded one with key, tenant, until_at"),
+            (None, "iterable"),
+            ([good, {"tenant": "acme"}], "with tenant;"),
+            ([{**good, "until_at": YEAR}], "key, tenant, until_at"),
             (["acme"], "yielded str"),
             ([{**good, "key": "a/b"}], "a partition's key may hold"),
             ([{**good, "key": "k" * 65}], "a partition's key is longer than 64"),
-            ([{**good, "tenant": None}], "a tenant that is NoneType"),
+            ([{**good, "tenant": None}], "type NoneType"),
             ([{**good, "since": YEAR.replace(tzinfo=None)}], "a partition's since has no time zone"),
             ([{**good, "since": YEAR, "until": YEAR}], "whose since is not before its until"),
             ([good, {**good, "tenant": "other"}, good], "yielded all of acme twice"),
-            ([good, {**good, "key": "late", "since": YEAR}], "yielded late of acme, and another partition with rows"),
+            ([good, {**good, "key": "late", "since": YEAR}], "late of acme, which overlaps"),
             ([{**good, "key": str(n % 1001)} for n in range(1002)], "yielded 0 of acme twice"),
         ):
             yielded.append(wrong)

@@ -81,7 +81,7 @@ def test_a_report_has_the_versions_of_policy_and_holds_the_failures_and_the_time
         assert (ran.code, f"{wrong} cannot be written" in ran.err) == (2, True), ran.err
     ok("sweep", "report", SWEEP, "--html", str(page))
     assert '<td role="cell" class="n" data-of="hold version">6</td>' in page.read_text()
-    assert all(word in page.read_text() for word in ("<dt>Took</dt>", version, ">Failed</th>"))
+    assert all(word in page.read_text() for word in ("<dt>Duration</dt>", version, ">Failed</th>"))
 
 
 @pytest.mark.promise("sweep-report")
@@ -115,7 +115,7 @@ def test_a_tenant_whose_policy_was_switched_off_midway_is_not_called_clean(shop:
     assert "ended, switched off for 1 partition" in ok("sweep", "show", SWEEP).out
     page = shop.folder / "report.html"
     ok("sweep", "report", SWEEP, "--html", str(page))
-    assert "0 of 1 tenants are clean: the policy was switched off, or changed, before the rest" in page.read_text()
+    assert "0 of 1 tenants were swept: the policy was disabled" in page.read_text()
     shop.settings(POLICY.replace('"note"', '"legal_hold"').replace("created_at", "released_at"))
     (told,) = ok("sweep", "report", SWEEP, "-o", "json").json["tenants"]
     assert (told["eligible"], "not counted" in told["problem"]) == (0, True)

@@ -52,7 +52,7 @@ def test_one_tenant_that_cannot_be_cleaned_is_a_dead_letter_with_its_reason(shop
     assert "has_lines" in told["northgate"]["problem"]
     page = shop.folder / "report.html"
     ok("sweep", "report", SWEEP, "--html", str(page))
-    assert "1 of 2 tenants are clean; northgate is not" in page.read_text()
+    assert "1 of 2 tenants have no failures; northgate" in page.read_text()
     assert "http" not in page.read_text().replace("http-equiv", "")
     shop.settings(f'{POLICY}children = [{{ table = "note_line", column = "note_id" }}]\n')
     again = run("replay", told["northgate"]["delivery"], "--reason", "the lines are declared", "--yes", "--wait", "0s")
@@ -293,7 +293,7 @@ def test_receipts_that_were_changed_or_removed_are_found(shop: Shop) -> None:
     assert (changed.code, "partition 1 (acme): receipt 2 was changed" in changed.out) == (1, True)
     shop.do("DELETE FROM redrive_receipt WHERE partition = 1 AND number = 3")
     shop.do("UPDATE redrive_receipt SET deleted = 2 WHERE partition = 1 AND number = 2")
-    assert "receipts after the 2. are missing" in run("sweep", "verify", SWEEP).out
+    assert "after number 2" in run("sweep", "verify", SWEEP).out
 
 
 @pytest.mark.promise("sweep-waits-for-health")

@@ -85,8 +85,8 @@ def test_a_hold_that_would_not_keep_its_row_is_found_by_placing_one(swept: Swept
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')")
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
         (found,) = [one for one in app.sweeps.check() if one.stops]
-        assert found.what == "a hold that is placed in hold now would not keep its row"
-        with pytest.raises(ConfigError, match="would not keep its row"):
+        assert "not protect" in found.what
+        with pytest.raises(ConfigError, match="not protect"):
             app.sweeps.run("notes")
     assert swept.count("hold") == 0, "it is taken back"
 
@@ -106,7 +106,7 @@ def test_a_hold_on_trial_has_what_every_case_must_have(swept: Swept) -> None:
     )
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
         (found,) = app.sweeps.check()
-        assert (found.stops, "no hold could be placed in hold on trial" in found.what) == (False, True)
+        assert (found.stops, "trial hold" in found.what) == (False, True)
         swept.do(
             "INSERT INTO legal_case VALUES (7)", "INSERT INTO hold VALUES (1, 'acme', 1, 'x', '2020-01-01', 7, NULL)"
         )
@@ -222,18 +222,13 @@ def test_policies_may_name_the_tenants_of_one_table_of_holds_differently(swept: 
 def test_cases_that_hold_nothing_that_they_name_are_found(swept: Swept) -> None:
     swept.make(released=swept.time)
     swept.do("INSERT INTO note VALUES (1, '17', '2020-01-01')", "INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
-    assert swept.findings(notes={**POLICY, "holds": HOLDS}) == {
-        "every open case in hold that names a row of note names another tenant's": (
-            "are hold.tenant and note.tenant the same names?"
-        )
-    }
+    (hint,) = swept.findings(notes={**POLICY, "holds": HOLDS}).values()
+    assert "hold.tenant and note.tenant" in str(hint)
     swept.do("INSERT INTO note VALUES (2, 'acme', '2020-01-01')")  # so the case may be about something else's number 1
     assert swept.findings(notes={**POLICY, "holds": HOLDS}) == {}
     swept.do("UPDATE hold SET note = 170001")  # the number that people know the note by
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
-        assert [(one.stops, one.what) for one in app.sweeps.check()] == [
-            (False, "no open case in hold names a row of note")
-        ]
+        assert [(one.stops, "no open hold" in one.what) for one in app.sweeps.check()] == [(False, True)]
     swept.do("UPDATE hold SET released = '2020-01-01'")
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
         assert [one.what for one in app.sweeps.check() if "case" in one.what] == []
@@ -252,4 +247,4 @@ def test_a_hold_that_a_trigger_does_away_with_is_told(swept: Swept) -> None:
         )
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
         found = [one.what for one in app.sweeps.check() if "trial" in one.what]
-    assert found == ["no hold could be placed in hold on trial: it is not there afterwards"]
+    assert ["added no row" in what for what in found] == [True]

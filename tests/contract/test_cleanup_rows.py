@@ -70,8 +70,8 @@ def findings(url: str, **more: str) -> list[tuple[bool, str]]:
         ([SECOND], None, [(True, "all rows never expire: their note.age cannot be read")]),
         (["2026-02-22"], "s", [(True, "all rows never expire: their note.age cannot be read")]),
         ([SECOND, 0], "s", []),
-        ([SECOND], "ms", [(True, "the newest note.age is from before 1971, if it counts ms")]),
-        ([SECOND * 1000], "s", [(True, "the newest note.age is from after 2160, if it counts s")]),
+        ([SECOND], "ms", [(True, "the newest note.age is from before 1971, when read with unit ms")]),
+        ([SECOND * 1000], "s", [(True, "the newest note.age is from after 2160, when read with unit s")]),
     ],
 )
 def test_ages_that_a_sqlite_policy_misreads_are_found(
@@ -101,7 +101,7 @@ def test_a_postgresql_age_without_a_zone_or_unit_is_told_or_refused(database: st
     made("bigint", str(SECOND))
     assert findings(database) == [(True, "note.age cannot be used: it is BIGINT")]
     assert findings(database, unit="s") == []
-    assert findings(database, unit="ms") == [(True, "the newest note.age is from before 1971, if it counts ms")]
+    assert findings(database, unit="ms") == [(True, "the newest note.age is from before 1971, when read with unit ms")]
     engine.dispose()
 
 

@@ -167,7 +167,7 @@ def _list_all(db: Connection, policy: str, sweep: str, divided: Iterable[dict[st
         listed = set(db.scalars(sa.select(PARTITION.c.delivery).where(known)))
         for one, _ in made:
             if one.delivery in listed:
-                hint = "a key is unique among its tenant's partitions"
+                hint = "give each of a tenant's partitions a different key"
                 raise InvalidInput(f"divide yielded {one.name} of {one.tenant} twice", param="divide", hint=hint)
             listed.add(one.delivery)
         add_partitions(db, [_row(*each) for each in made])
@@ -193,7 +193,7 @@ def _check_apart(db: Connection, sweep: str) -> None:
     if found is not None:
         hint = "the since and until ranges of a tenant's partitions must not overlap"
         raise InvalidInput(
-            f"divide yielded {found.key} of {found.tenant}, and another partition with rows of it",
+            f"divide yielded {found.key} of {found.tenant}, which overlaps another partition",
             param="divide",
             hint=hint,
         )

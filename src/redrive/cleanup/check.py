@@ -197,7 +197,7 @@ def _ages(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
             when = "before 1971" if last * UNITS[unit] <= 365 * DAY else "after 2160"
             yield (
                 True,
-                f"the newest {name} is from {when}, if it counts {unit}",
+                f"the newest {name} is from {when}, when read with unit {unit}",
                 f"set unit to the one that the column uses: {', '.join(UNITS)}",
             )
 

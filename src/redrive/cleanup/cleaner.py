@@ -68,8 +68,7 @@ def not_here(ledger: Ledger, context: Context, error: Retry, why: str) -> Retry:
     """Return the exception that leaves a delivery to another application on the same ledger.
 
     For about four hours the delivery is postponed, which does not count as an attempt. After that it fails with
-    ``error``
-    and eventually becomes a dead letter.
+    ``error`` and eventually becomes a dead letter.
     """
     _log.warning("%s: %s; leaving the delivery to another worker", context.delivery_id, why)
     now = ledger.estimate()

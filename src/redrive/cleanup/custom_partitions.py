@@ -29,7 +29,7 @@ def partitions(db: Connection, rows: Rows, divide: Divide, cutoff_at: int) -> It
     """
     found = divide(db, datetime.fromisoformat(iso(cutoff_at)))
     if not isinstance(found, Iterable):
-        raise InvalidInput("divide returned nothing to go through", param="divide", hint="yield the partitions")
+        raise InvalidInput("divide must return an iterable", param="divide", hint="yield the partitions")
     given = map(_bounds, found)
     while chunk := list(islice(given, CHUNK)):
         tenants = {str(bounds["tenant"]) for bounds in chunk}
@@ -54,11 +54,11 @@ def _bounds(given: object) -> dict[str, Any]:
         raise InvalidInput(
             f"divide yielded {_shape(given)}; a partition has a key and a tenant, and may have since and until",
             param="divide",
-            hint='as in yield {"key": "2024", "tenant": "acme"}',
+            hint='for example, yield {"key": "2024", "tenant": "acme"}',
         )
     tenant = str(given["tenant"]) if isinstance(given["tenant"], UUID) else given["tenant"]
     if isinstance(tenant, bool) or not isinstance(tenant, str | int):
-        raise InvalidInput(f"divide yielded a tenant that is {type(tenant).__name__}", param="divide")
+        raise InvalidInput(f"divide yielded a tenant of unsupported type {type(tenant).__name__}", param="divide")
     key = check_slug(given["key"], "a partition's key", max_length=MAX_KEY)
     since_at, until_at = (_instant(given.get(name), name) for name in ("since", "until"))
     if since_at is not None and until_at is not None and since_at >= until_at:
@@ -69,10 +69,12 @@ def _bounds(given: object) -> dict[str, Any]:
 def _instant(value: Any, name: str) -> int | None:
     found = None if value is None else utc_us(value, f"a partition's {name}")
     if found is not None and found < 0:
-        raise InvalidInput(f"a partition's {name} is before 1970", param="divide", hint="leave it out: it has no bound")
+        raise InvalidInput(f"a partition's {name} is before 1970", param="divide", hint="omit it for an open range")
     return found
 
 
 def _shape(given: object) -> str:
     """Describe a value's structure without revealing its content."""
-    return f"one with {', '.join(sorted(map(str, given)))}" if isinstance(given, Mapping) else type(given).__name__
+    return (
+        f"a mapping with {', '.join(sorted(map(str, given)))}" if isinstance(given, Mapping) else type(given).__name__
+    )

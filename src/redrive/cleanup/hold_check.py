@@ -56,21 +56,21 @@ def try_hold(db: Connection, rows: Rows, policy: RetentionPolicy) -> list[Proble
 
 def _trial(db: Connection, rows: Rows, holds: Holds, protection: Protection, scope: Scope, key: Key) -> list[Problem]:
     """Place a hold on a removable row, check that it protects the row, and roll it back."""
-    trial, why = db.begin_nested(), "it is not there afterwards"
+    trial, why = db.begin_nested(), "the INSERT added no row"
     try:
         insert = _place(db, rows, holds, protection, rows.parameters(scope, [key]))
         placed = db.execute(insert, execution_options={"preserve_rowcount": True}).rowcount
         if not db.execute(*rows.still(scope, keys=[key])).all():
             return []
         if placed:
-            hint = "check the defaults, triggers and types of the columns that holds names"
-            return [(True, f"a hold that is placed in {holds.table} now would not keep its row", hint)]
+            hint = "check the defaults, triggers and types of the columns listed in holds"
+            return [(True, f"a new hold in {holds.table} would not protect its row", hint)]
     except sa.exc.DBAPIError as exc:
         why = _first_line(exc)
     finally:
         trial.rollback()
     hint = f"confirm the number of held rows with: redrive sweep plan {rows.policy.name}"
-    return [(False, f"no hold could be placed in {holds.table} on trial: {why}", hint)]
+    return [(False, f"could not insert a trial hold into {holds.table}: {why}", hint)]
 
 
 def _misses(db: Connection, rows: Rows, holds: Holds, protection: Protection) -> list[Problem]:
@@ -96,12 +96,12 @@ def _misses(db: Connection, rows: Rows, holds: Holds, protection: Protection) ->
         return []
     if not any_swept_row(named(sa.true())):
         hint = f"check that {', '.join(as_tuple(holds.object))} contains the row's {', '.join(protection.names)}"
-        return [(False, f"no open case in {holds.table} names a row of {table}", hint)]
+        return [(False, f"no open hold in {holds.table} matches a row of {table}", hint)]
     if any_swept_row(named(sa.true()), named(applies)):
         return []
     # Holds on another table's rows may use the same IDs, but they would still name known tenants.
-    what = f"every open case in {holds.table} that names a row of {table} names another tenant's"
-    hint = f"are {holds.table}.{holds.tenant} and {table}.{rows.policy.tenant} the same names?"
+    what = f"every open hold in {holds.table} that matches a row of {table} has a different tenant from that row"
+    hint = f"check that {holds.table}.{holds.tenant} and {table}.{rows.policy.tenant} use the same identifiers"
     return [(not any_swept_row(any_row(cases, specific, applies)), what, hint)]
 
 

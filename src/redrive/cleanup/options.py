@@ -72,12 +72,12 @@ def build(name: str, **options: Any) -> RetentionPolicy:
     check_slug(name, "name", max_length=100)
     if ":" in name:
         raise InvalidInput(
-            f"the policy's name {name} has a colon",
+            f"the policy name {name} must not contain a colon",
             param="name",
             hint="a sweep is named after its policy and its time, as in notes:2026-08-21T02:00Z",
         )
     if name == OWN_RETENTION:
-        raise InvalidInput(f"{name} is the name of the ledger's own retention", param="name")
+        raise InvalidInput(f"{name} is reserved for the ledger's own retention", param="name")
     read = _read(options, _READERS)
     if "expires" in read:
         if "age" in read:
@@ -204,7 +204,7 @@ def _anonymise(raw: object, option: str) -> tuple[tuple[str, str | int | None], 
 
 def _function(raw: object, option: str) -> object:
     if not callable(raw):
-        raise InvalidInput(f"{option} must be a Python function: give the policy in code", param=option)
+        raise InvalidInput(f"{option} must be a Python function: define the policy in code", param=option)
     return raw
 
 
@@ -325,7 +325,9 @@ _READERS: Final[Mapping[str, _Reader]] = {
 def _check_options(values: object, known: Iterable[str], where: str) -> None:
     known = tuple(known)
     if not isinstance(values, Mapping):
-        raise InvalidInput(f"{where} must be a table", param="cleanup", hint=f"with {', '.join(known[:5])}")
+        raise InvalidInput(
+            f"{where} must be a table", param="cleanup", hint=f"its options include {', '.join(known[:5])}"
+        )
     for option in values:
         if option not in known:
             near = difflib.get_close_matches(str(option), known, 1)

@@ -225,7 +225,9 @@ def tenants(
         own = sa.select(sa.func.max(PARTITION.c.number)).where(PARTITION.c.sweep == sweep, PARTITION.c.tenant == after)
         last = db.scalar(own)
         if last is None:
-            raise NotFound(f"{sweep} has no tenant of that name", param="after", hint="begin with the first page")
+            raise NotFound(
+                f"{sweep} has no tenant of that name", param="after", hint="omit after to start from the first page"
+            )
     for tenant, parts in groupby(_partitions(db, sweep, last), attrgetter("tenant")):
         seen = [_stands(db, counted, row.cutoff_at, part, standing) for part in parts]
         worst = min(seen, key=lambda one: _WORST.index(one.state) if one.state in _WORST else 0)
@@ -311,9 +313,9 @@ def _wrong(part: Any, receipts: Sequence[Any]) -> Iterable[str]:
             yield f"receipt {number} was changed"
             return
     if part.digest != before:
-        yield f"receipts after the {len(receipts)}. are missing"
+        yield f"receipts after number {len(receipts)} are missing"
     elif part.deleted != sum(one.deleted for one in receipts):
-        yield "its count is not what the receipts add up to"
+        yield "its count of deleted rows differs from the total of its receipts"
 
 
 def _partitions(db: Connection, sweep: str, last: int = 0) -> Iterator[Any]:

@@ -101,7 +101,7 @@ class Sweeps:
             raise NotFound(
                 f"there is no retention policy {name!r}",
                 param="policy",
-                hint=f"there are: {known}" if known else "add a table [cleanup.NAME] to redrive.toml",
+                hint=f"defined policies: {known}" if known else "add a table [cleanup.NAME] to redrive.toml",
             )
         return self._policies[name]
 
@@ -257,7 +257,7 @@ class Sweeps:
             stop_batches(db, sweep)
             row = row_of(db, sweep)
             if row.cancelled_by is not None:
-                raise Conflict(f"{sweep} is cancelled already", param="sweep")
+                raise Conflict(f"{sweep} is already cancelled", param="sweep")
             if view(db, row).ended_at is not None:
                 raise Conflict(f"{sweep} has ended: there is nothing left to cancel", param="sweep")
             told = {"cancelled_at": self._now(), "cancelled_by": check_label(actor, "actor"), "cancelled_why": reason}
@@ -427,7 +427,7 @@ class Sweeps:
         now = self._now()
         due_at = (now if at is None else utc_us(at)) // SECOND * SECOND
         if due_at > now:
-            raise InvalidInput("that time has not come yet", param="at", hint="use a past time, or omit it")
+            raise InvalidInput("the sweep's time is in the future", param="at", hint="use a past time, or omit it")
         return due_at
 
     def _audit(self, action: str, sweep: str, reason: str | None, actor: str, after: str | None = None) -> None:

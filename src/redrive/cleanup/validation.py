@@ -49,7 +49,9 @@ def check_columns(catalog: Catalog, table: str, *names: str | None, allowed: All
     types = catalog.columns(table)
     for name in filter(None, names):
         if name not in types:
-            raise ConfigError(f"{table} has no column {name}", param="cleanup", hint=f"it has: {', '.join(types)}")
+            raise ConfigError(
+                f"{table} has no column {name}", param="cleanup", hint=f"available columns: {', '.join(types)}"
+            )
         if allowed and catalog.is_postgres and not isinstance(types[name], allowed.types):
             what = f"{table}.{name} cannot be used: it is {types[name]}"
             raise ConfigError(what, param="cleanup", hint=f"use {allowed.description}")

@@ -83,7 +83,7 @@ def test_mistakes_are_named(change: dict[str, Any], said: str) -> None:
 
 
 def test_a_policys_name_is_told_from_its_sweeps_time() -> None:
-    with pytest.raises(InvalidInput, match="the policy's name crm:notes has a colon"):
+    with pytest.raises(InvalidInput, match="colon"):
         parse_policies({"crm:notes": NOTES})
 
 

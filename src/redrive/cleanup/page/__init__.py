@@ -26,17 +26,17 @@ _STATES: Final = {
     "blocked": ("bad", "wait", "incomplete: rows blocked"),
     "done": ("off", "ok", "complete"),
     "empty": ("off", "noop", "nothing to do"),
-    "gone": ("off", "noop", "nothing to do: tenant gone"),
+    "gone": ("off", "noop", "nothing to do: tenant deleted"),
     "held": ("off", "noop", "nothing to do: held"),
-    "narrowed": ("off", "noop", "nothing to do: kept for longer now"),
-    "disabled": ("off", "noop", "nothing to do: policy switched off"),
+    "narrowed": ("off", "noop", "nothing to do: retention period lengthened"),
+    "disabled": ("off", "noop", "skipped: policy disabled"),
 }
 """The CSS class, icon and label of each state."""
 _NOTE: Final = (
     "Narrowed: kept because the retention period was lengthened. Failed: not retried automatically. "
     "Hold version: the number of changes to the tenant's holds, as seen by the last batch."
 )
-_OWN_NOTE: Final = "Held: their dead letters are open."
+_OWN_NOTE: Final = "Held: deliveries kept because they are unresolved dead letters."
 _URGENT: Final = ("dead", "running", "waiting", "cancelled", "blocked")
 
 
@@ -74,7 +74,7 @@ def report(
         facts="".join(
             f"        <dt>{name}</dt>\n        <dd>{value}</dd>\n" for name, value in _facts(policy, view, proof)
         ),
-        by="By how they had ended" if own else "By tenant",
+        by="By final state" if own else "By tenant",
         who="Deliveries" if own else "Tenant",
         rows="".join(_row(one) for _, _, _, one in sorted(first, reverse=True)),
         everybody=everybody,
@@ -90,31 +90,31 @@ def _answer(view: SweepView, total: int, off: int, dead: list[TenantView]) -> tu
     """Return the headline's icon and text. ``off`` counts the tenants skipped because the policy was disabled."""
     if dead:
         who = f"{dead[0].tenant} is" if len(dead) == 1 else f"{len(dead):,} are"
-        return _sign("bad", "dead"), f"{total - len(dead):,} of {total:,} tenants are clean; {who} not"
+        return _sign("bad", "dead"), f"{total - len(dead):,} of {total:,} tenants have no failures; {who} incomplete"
     if view.cancelled_at is not None:
         return _sign("off", "off"), f"Cancelled by {view.cancelled_by}: {view.cancelled_why}"
     if view.problem is not None and not off:
         state = "Awaiting confirmation" if view.awaits_confirmation else "Incomplete"
         return _sign("bad", "wait"), f"{state}: {view.problem}"
     if view.policy == OWN_RETENTION:
-        return _sign("off", "ok"), "What was past its time is gone from the ledger"
+        return _sign("off", "ok"), "Expired deliveries were deleted from the ledger"
     if view.ended_at is None:
         return _sign("run", "run"), f"{view.done:,} of {view.partitions:,} partitions are done"
     if off:
-        why = "the policy was switched off, or changed, before the rest"
-        return _sign("off", "off"), f"{total - off:,} of {total:,} tenants are clean: {why}"
-    return _sign("off", "ok"), f"All {total:,} tenants are clean" if total != 1 else "Its tenant is clean"
+        why = "the policy was disabled or changed before the others finished"
+        return _sign("off", "off"), f"{total - off:,} of {total:,} tenants were swept: {why}"
+    return _sign("off", "ok"), f"All {total:,} tenants were swept" if total != 1 else "1 tenant was swept"
 
 
 def _lead(policy: RetentionPolicy, view: SweepView, held: int) -> str:
     took = "" if view.duration_us is None else f" in {span(view.duration_us)}"
     if view.policy == OWN_RETENTION:
-        stay = f" {view.held:,} stay: nobody has closed their dead letters." if view.held else ""
+        stay = f" Unresolved dead letters kept: {view.held:,}." if view.held else ""
         gone = "1 delivery was" if view.deleted == 1 else f"{view.deleted:,} deliveries were"
         return f"{gone} deleted{took}.{stay}"
     what = "deleted" if policy.deletes else "anonymised" if policy.anonymise else "soft-deleted"
     age = "that had expired" if policy.expires or policy.periods else f"older than {_days(policy.keep_us)}"
-    left = f" {held:,} are under a legal hold and were left." if held else ""
+    left = f" {held:,} are under a legal hold and were kept." if held else ""
     return f"{view.deleted:,} rows of {policy.table} {age} were {what}{took}.{left}"
 
 
@@ -126,7 +126,7 @@ def _next(dead: list[TenantView]) -> str:
     return (
         f'      <div class="next stack">\n        <h2>Next step: {escape(one.tenant)}</h2>\n'
         f"        <p>{one.remaining:,} of its rows remain: {escape(one.problem or 'its attempts failed')}.</p>\n"
-        f"        <ol><li>Look: <code>redrive delivery timeline {one.delivery}</code></li>\n"
+        f"        <ol><li>Inspect the attempts: <code>redrive delivery timeline {one.delivery}</code></li>\n"
         "        <li>Fix the cause, then check: <code>redrive retention check</code></li>\n"
         f"        <li>Try again: <code>redrive replay {one.delivery} --reason TEXT</code></li></ol>\n      </div>\n"
     )
@@ -135,19 +135,17 @@ def _next(dead: list[TenantView]) -> str:
 def _facts(policy: RetentionPolicy, view: SweepView, proof: Proof | None) -> Iterable[tuple[str, str]]:
     if proof is None:
         yield "Policy", f"the setting <code>retention</code>, version <code>{view.policy_version}</code>"
-        yield "Record", "an entry of the audit, proved by <code>redrive audit verify</code>"
+        yield "Record", "an audit log entry; check it with <code>redrive audit verify</code>"
         return
     yield "Policy", f"{escape(policy.table)}, {_days(policy.keep_us)}, version <code>{view.policy_version}</code>"
-    yield "Took", "not done yet" if view.duration_us is None else span(view.duration_us)
-    yield "Deleted before", f"<time>{_when(view.cutoff_at)}</time>, fixed when it began"
+    yield "Duration", "not finished" if view.duration_us is None else span(view.duration_us)
+    yield "Cutoff", f"<time>{_when(view.cutoff_at)}</time>, set when the sweep began"
     yield (
-        "Holds from",
-        "nowhere: the policy has none"
-        if not policy.all_holds
-        else f"{escape(', '.join(map(str, policy.all_holds)))}, read inside each batch",
+        "Hold sources",
+        "none" if not policy.all_holds else f"{escape(', '.join(map(str, policy.all_holds)))}, read inside each batch",
     )
     sign = _sign("ok", "yes") if not proof.problems else _sign("bad", "dead")
-    whole = "chain whole" if not proof.problems else escape(proof.problems[0])
+    whole = "hash chain intact" if not proof.problems else escape(proof.problems[0])
     yield "Receipts", f"{sign}{proof.receipts:,} batches, {whole}"
     yield "Digest", f"<code>{proof.digest}</code>"
 
@@ -162,7 +160,7 @@ def _row(one: TenantView) -> str:
         for name, count in told
     )
     took = '<span class="z">·</span>' if one.took_us is None else span(one.took_us)
-    cells += f'<td role="cell" class="n" data-of="took">{took}</td>'
+    cells += f'<td role="cell" class="n" data-of="duration">{took}</td>'
     return (
         f'          <tr role="row"><th role="rowheader" scope="row">{escape(one.tenant)}</th>'
         f'<td role="cell"><span class="st {colour}">{_sign("", sign)}{escape(words)}</span></td>{cells}</tr>\n'
