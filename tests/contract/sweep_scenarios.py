@@ -97,6 +97,8 @@ class Scenario:
             self._add_tenant_periods()
         if self._chance(0.25):
             self._policy("other", root, 1000)
+            if "where" in self.policies["other"]:
+                options.setdefault("where", "true")  # confirms that the overlap is intended
         if self._chance(0.1):
             self._use_soft_delete()
             return
