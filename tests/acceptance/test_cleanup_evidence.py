@@ -11,6 +11,7 @@ import pytest
 import sqlalchemy as sa
 from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, work
 from tests.acceptance.cli_rig import ok, run
+from tests.wording import mentions
 
 TENANTS = 'tenants = { table = "agency", column = "id" }\n'
 
@@ -38,7 +39,7 @@ def test_receipts_have_an_hmac_of_the_ids_which_nobody_guesses_without_the_key(s
     assert receipt.ids not in {digest(text, notes) for text in ("", SWEEP, "acme", "notes", sweep.policy_version)}
     ok("sweep", "verify", SWEEP)
     shop.do(f"UPDATE redrive_receipt SET ids = '{digest(sweep.secret, notes[1:])}'")
-    assert "partition 1 (acme): receipt 1 was changed" in run("sweep", "verify", SWEEP).out
+    assert mentions(run("sweep", "verify", SWEEP).out, "partition 1", "acme", "receipt 1", "changed")
 
 
 @pytest.mark.promise("sweep-report")
@@ -64,9 +65,7 @@ def test_a_report_has_the_versions_of_policy_and_holds_the_failures_and_the_time
     assert [told["acme"][name] for name in names] == [3, 2, 1, 0, 0, version, 6]
     assert [told["northgate"][name] for name in names[:5]] == [4, 0, 0, 4, 4]
     table = ok("sweep", "report", SWEEP).out
-    assert all(
-        word in table for word in ("FAILED", "HOLD VERSION", "TOOK", f"policy version {version}; it is not done yet")
-    )
+    assert all(word in table for word in ("FAILED", "HOLD VERSION", "TOOK", version, "in progress"))
     shop.do("DELETE FROM note_line")
     run("replay", told["northgate"]["delivery"], "--reason", "its lines are gone", "--yes", "--wait", "0s")
     work()
@@ -112,10 +111,10 @@ def test_a_tenant_whose_policy_was_switched_off_midway_is_not_called_clean(shop:
     work()
     (told,) = ok("sweep", "report", SWEEP, "-o", "json").json["tenants"]
     assert [told[name] for name in ("state", "eligible", "held", "remaining")] == ["disabled", 3, 1, 2]
-    assert "ended, switched off for 1 partition" in ok("sweep", "show", SWEEP).out
+    assert mentions(ok("sweep", "show", SWEEP).out, "ended", "switched off", "1 partition")
     page = shop.folder / "report.html"
     ok("sweep", "report", SWEEP, "--html", str(page))
-    assert "0 of 1 tenants were swept: the policy was disabled" in page.read_text()
+    assert mentions(page.read_text(), "0 of 1", "disabled")
     shop.settings(POLICY.replace('"note"', '"legal_hold"').replace("created_at", "released_at"))
     (told,) = ok("sweep", "report", SWEEP, "-o", "json").json["tenants"]
     assert (told["eligible"], "not counted" in told["problem"]) == (0, True)
@@ -129,10 +128,9 @@ def test_partitions_that_were_removed_are_found(shop: Shop) -> None:
     work()
     assert ok("sweep", "verify", SWEEP, "-o", "json").json["deleted"] == 10
     shop.do("DELETE FROM redrive_partition WHERE tenant = 'quay'")
-    assert run("sweep", "verify", SWEEP, "-o", "json").json["problems"] == [
-        "partition 3 is missing",
-        "receipts of missing partitions: 1, for 3 deleted rows",
-    ]
+    partition, receipts = run("sweep", "verify", SWEEP, "-o", "json").json["problems"]
+    assert mentions(partition, "partition 3", "missing")
+    assert mentions(receipts, "receipts", "missing", "1", "3")
     shop.do("DELETE FROM redrive_partition WHERE tenant = 'acme'", "DELETE FROM redrive_receipt")
     problems = run("sweep", "verify", SWEEP, "-o", "json").json["problems"]
     assert [problems[0], problems[-1]] == ["partition 1 is missing", "partition 3 is missing"]

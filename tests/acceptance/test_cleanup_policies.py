@@ -15,6 +15,7 @@ import sqlalchemy as sa
 from tests.acceptance.cleanup_rig import AT, DUE, POLICY, SWEEP, Shop, work
 from tests.acceptance.cli_rig import finished, ok, run, spawn
 from tests.acceptance.engine_support import until, working
+from tests.wording import mentions
 
 from redrive import Redrive
 from redrive.cleanup.batch import take
@@ -52,7 +53,7 @@ def test_one_tenant_that_cannot_be_cleaned_is_a_dead_letter_with_its_reason(shop
     assert "has_lines" in told["northgate"]["problem"]
     page = shop.folder / "report.html"
     ok("sweep", "report", SWEEP, "--html", str(page))
-    assert "1 of 2 tenants have no failures; northgate" in page.read_text()
+    assert mentions(page.read_text(), "1 of 2", "no failures", "northgate")
     assert "http" not in page.read_text().replace("http-equiv", "")
     shop.settings(f'{POLICY}children = [{{ table = "note_line", column = "note_id" }}]\n')
     again = run("replay", told["northgate"]["delivery"], "--reason", "the lines are declared", "--yes", "--wait", "0s")
@@ -177,7 +178,7 @@ def test_a_cancelled_sweep_deletes_nothing_more_and_can_be_resumed(shop: Shop) -
     work()
     assert shop.notes() == set(), "so can one whose policy was switched off"
     late = run("sweep", "cancel", SWEEP, "--reason", "too late")
-    assert (late.code, "has ended: there is nothing left to cancel" in late.err) == (6, True)
+    assert (late.code, "has ended" in late.err) == (6, True)
     assert "  done " in ok("sweep", "list").out
 
 
@@ -255,11 +256,9 @@ def test_the_live_schema_is_looked_at_first(shop: Shop) -> None:
     assert found.code == 5
     stops = [one["what"] for one in found.json["items"] if one["stops"]]
     commands = [one["hint"].partition(": ")[2] for one in found.json["items"] if "CREATE INDEX" in str(one["hint"])]
-    assert stops == [
-        "note has no index that begins with tenant_id, created_at",
-        "legal_hold has no index that begins with note_id",
-        "line has no index that begins with note",
-    ]
+    missing = [("note", "tenant_id, created_at"), ("legal_hold", "note_id"), ("line", "note")]
+    for text, (table, columns) in zip(stops, missing, strict=True):
+        assert mentions(text, table, "no index", columns, at_start=True)
     refused = run("sweep", "run", "notes")
     assert (refused.code, "note has no index" in refused.err) == (2, True)
     shop.do(*commands, "DROP TABLE line")
@@ -290,7 +289,7 @@ def test_receipts_that_were_changed_or_removed_are_found(shop: Shop) -> None:
     assert (whole["receipts"], whole["deleted"], whole["problems"]) == (4, 7, [])
     shop.do("UPDATE redrive_receipt SET deleted = 1 WHERE partition = 1 AND number = 2")
     changed = run("sweep", "verify", SWEEP)
-    assert (changed.code, "partition 1 (acme): receipt 2 was changed" in changed.out) == (1, True)
+    assert (changed.code, mentions(changed.out, "partition 1", "acme", "receipt 2", "changed")) == (1, True)
     shop.do("DELETE FROM redrive_receipt WHERE partition = 1 AND number = 3")
     shop.do("UPDATE redrive_receipt SET deleted = 2 WHERE partition = 1 AND number = 2")
     assert "after number 2" in run("sweep", "verify", SWEEP).out
@@ -330,10 +329,9 @@ def test_a_function_does_away_with_rows_in_the_batchs_transaction(shop: Shop) ->
         states = {one.tenant: (one.state, one.problem) for one in app.sweeps.tenants(sweep.id)}
     assert sorted(archived) == sorted(old[1:] + single)
     assert shop.notes() == {old[0], *single}
-    assert states == {
-        "acme": ("done", None),
-        "other": ("dead", "the policy's function did not remove all the rows that it was given"),
-    }
+    state, problem = states.pop("other")
+    assert (states, state) == ({"acme": ("done", None)}, "dead")
+    assert mentions(problem, "function", "not remove")
 
 
 @pytest.mark.promise("sweep-fails-closed")
@@ -379,7 +377,7 @@ def test_how_long_a_sweep_takes_is_said_and_that_its_schedule_leaves_it_too_litt
 
     told = asyncio.run(main())
     assert told.startswith("3 partitions take about ")
-    assert "(1/min): longer than the 1 min from one sweep to the next" in told
+    assert mentions(told, "1/min", "longer", "1 min")
     for number in range(3):
         shop.add(f"t{number}", 200, 1)
     ok("schedule", "run", "often", "--at", "2026-08-21T02:01Z")

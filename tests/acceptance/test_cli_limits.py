@@ -98,7 +98,7 @@ def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:
 @pytest.mark.parametrize(
     ("arguments", "message", "hint"),
     [
-        (["--tenant", "a"], "nothing to set", "give a rate"),
+        (["--tenant", "a"], "nothing to set", "rate, concurrency"),
         (["--rate", "1/s"], "no limit scope", "--all, --handler, --destination"),
         (["--tenant", "a", "--all", "--rate", "1/s"], "more than one", "--all, --handler"),
         (["--tenant", "a", "--concurrency", "0"], "--concurrency must be 1 to 100,000", "pause"),

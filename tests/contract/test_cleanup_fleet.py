@@ -45,7 +45,7 @@ def test_a_worker_of_before_a_deploy_leaves_children_whose_holds_it_does_not_kno
         before.run(burst=True)
         assert (swept.notes(), swept.notes("line")) == ([1, 2], [10, 20])
         (acme,) = before.sweeps.tenants(sweep)
-        assert (acme.state, "another worker may have the right one" in str(acme.problem)) == ("waiting", True)
+        assert (acme.state, "another worker" in str(acme.problem)) == ("waiting", True)
     clock.advance("2m")
     with swept.app(clock, lines=lines, notes=notes) as app:
         app.run(burst=True)

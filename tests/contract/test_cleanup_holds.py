@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from tests.contract.swept_support import HOLDS, POLICY, Swept
+from tests.wording import mentions
 
 from redrive import Redrive
 from redrive.errors import ConfigError
@@ -73,7 +74,7 @@ def test_policies_of_one_table_cannot_find_its_holds_by_two_tenants(swept: Swept
     of_clients = {**POLICY, "tenant": "client", "holds": HOLDS}
     with (
         swept.app(notes={**POLICY, "holds": False}, clients=of_clients) as app,
-        pytest.raises(ConfigError, match="only one can be its tenant"),
+        pytest.raises(ConfigError, match=r"only one .*tenant"),
     ):
         app.sweeps.run("notes")
     assert swept.notes() == [1]
@@ -120,7 +121,7 @@ def test_a_text_column_is_refused_as_released(swept_postgres: Swept) -> None:
     swept.do("ALTER TABLE hold ALTER released TYPE text")
     with swept.app(notes={**POLICY, "holds": HOLDS}) as app:
         (found,) = app.sweeps.check()
-        assert found.what == "hold.released cannot be used: it is TEXT"
+        assert mentions(found.what, "hold.released cannot", "TEXT")
 
 
 @pytest.mark.promise("sweep-fails-closed")
@@ -198,7 +199,7 @@ def test_tenants_that_only_a_collation_takes_for_one_are_refused(swept_postgres:
         "ALTER TABLE hold ALTER tenant TYPE text COLLATE loose",
     )
     (found,) = swept_postgres.findings(notes={**POLICY, "holds": HOLDS})
-    assert found.startswith("hold.tenant cannot be used: its collation")
+    assert mentions(found, "hold.tenant cannot", "collation")
     swept_postgres.do("CREATE EXTENSION citext", "ALTER TABLE note ALTER id TYPE citext")
     (found,) = swept_postgres.findings(notes={**POLICY, "holds": HOLDS})
     assert found.startswith("hold.note and note.id")

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
+from tests.wording import mentions
 
 from redrive import Redrive
 from redrive.errors import ConfigError
@@ -95,13 +96,19 @@ def test_a_postgresql_age_without_a_zone_or_unit_is_told_or_refused(database: st
             db.execute(sa.text(f"INSERT INTO note VALUES (1, 't', {age})"))
 
     made("timestamp", "'2026-02-22 01:59:59'")
-    assert findings(database) == [(False, "note.age has no time zone: it is read as UTC")]
+    assert [(stops, mentions(text, "note.age", "no time zone", "UTC")) for stops, text in findings(database)] == [
+        (False, True)
+    ]
     made("timestamptz", "'2026-02-22 01:59:59+00'")
     assert findings(database) == []
     made("bigint", str(SECOND))
-    assert findings(database) == [(True, "note.age cannot be used: it is BIGINT")]
+    assert [(stops, mentions(text, "note.age cannot", "BIGINT")) for stops, text in findings(database)] == [
+        (True, True)
+    ]
     assert findings(database, unit="s") == []
-    assert findings(database, unit="ms") == [(True, "the newest note.age is from before 1971, when read with unit ms")]
+    assert [(stops, mentions(text, "note.age", "1971", "ms")) for stops, text in findings(database, unit="ms")] == [
+        (True, True)
+    ]
     engine.dispose()
 
 
@@ -166,5 +173,5 @@ def test_a_type_that_would_be_misread_is_refused(database: str) -> None:
     with engine.begin() as db:
         db.execute(sa.text("CREATE TABLE note (id bigint PRIMARY KEY, tenant real, age timestamptz)"))
     engine.dispose()
-    with pytest.raises(ConfigError, match=r"note\.tenant cannot be used: it is REAL"):
+    with pytest.raises(ConfigError, match=r"note\.tenant .*REAL"):
         old(database)

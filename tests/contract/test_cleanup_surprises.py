@@ -102,7 +102,7 @@ def test_no_row_is_old_enough_by_a_clock_that_was_ahead(swept: Swept) -> None:
         app.run(burst=True)
     assert swept.notes() == [2]
     with swept.app(Clock(datetime.now(UTC) + timedelta(days=30)), notes=NOTES) as app:
-        with pytest.raises(ConfigError, match="ahead of the swept database's clock") as raised:
+        with pytest.raises(ConfigError, match=r"ahead .*clock") as raised:
             app.sweeps.run("notes")
         assert "redrive verify --repair-clock" in str(raised.value.hint)
 

@@ -212,7 +212,7 @@ def report(
         who = "ENDED AS" if view.policy == OWN_RETENTION else "TENANT"
         session.out.table([who, "STATE", *head, "PROBLEM"], rows, right=head)
     _print_summary(session, view)
-    took = "it is not done yet" if view.duration_us is None else f"it took {span(view.duration_us)}"
+    took = "in progress" if view.duration_us is None else f"took {span(view.duration_us)}"
     session.out.line(f"policy version {view.policy_version}; {took}")
     return 0
 
