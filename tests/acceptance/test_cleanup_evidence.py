@@ -73,7 +73,7 @@ def test_a_report_has_the_versions_of_policy_and_holds_the_failures_and_the_time
     assert report["duration_us"] > 0
     assert [(one["failed"], one["hold_version"]) for one in report["tenants"]] == [(0, 6), (0, 2)]
     assert all(one["took_us"] > 0 for one in report["tenants"])
-    assert "; it took " in ok("sweep", "report", SWEEP).out
+    assert "; took " in ok("sweep", "report", SWEEP).out
     page = shop.folder / "report.html"
     for wrong in ("/nonexist/report.html", "."):
         ran = run("sweep", "report", SWEEP, "--html", wrong)

@@ -103,7 +103,7 @@ def test_a_replay_of_a_replay_is_found(app: Redrive) -> None:
 
 @pytest.mark.promise("doctor-on-the-ledger")
 def test_an_age_that_ends_before_the_next_attempt_is_found(app: Redrive) -> None:
-    short = Policy(max_attempts=5, base=60_000_000, cap=60_000_000, max_age=1_000_000)
+    short = Policy(max_attempts=5, base="1h", cap="1h", max_age="1m")
     app.enqueue("pay", {"fails": True}, key="a", policy=short)
     app.run(until_idle=True)
     assert found(app) == [[Rule.AGE_TOO_SHORT]]
