@@ -7,7 +7,10 @@ NAME. Fails if an entry has no description.
 from __future__ import annotations
 
 import argparse
+import enum
 import functools
+import importlib
+import inspect
 import json
 import re
 import subprocess
@@ -23,13 +26,32 @@ from tree import report
 from redrive.cli.command import ALWAYS, GLOBAL, SETTINGS
 from redrive.cli.main import application
 from redrive.config.settings import Settings, env_of, flag_of
+from redrive.domain.gates import Rate
 from redrive.domain.outcome import Category
+from redrive.domain.policy import Policy
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGES = ("configuration.md", "cli.md", "python-api.md", "errors.md")
 PACKAGES = ("redrive", "redrive.receiver", "redrive.testing", "redrive.client", "redrive.console", "redrive.api")
 BLOCK = re.compile(r"(<!-- generated: (\w+) ?(\S*) -->\n).*?(<!-- end -->)", re.DOTALL)
 MISSING = "(no description)"
+INTERNAL = {
+    "AddressPolicy": "check_target judge",
+    "Api": "answer",
+    "Audit": "lately refuse",
+    "BreakerRules": "open_for window_start",
+    "Cleaning": "close serve_schedules target",
+    "DestinationSettings": "filters from_json proxy_address table target tls to_json",
+    "Destinations": "disable_by_itself disable_gone reconcile tried",
+    "Limits": "apply",
+    "Operations": "begins cursor flagged look_alike",
+    "Redrive": "accept confirms correction hurry job_handlers known_schedules on_record place random tell",
+    "Releases": "run step",
+    "Schedules": "rules timing",
+    "WorkerSettings": "for_threads",
+}
+"""Members meant only for redrive's own packages, by class. The Python API reference omits them."""
+MICROSECONDS = {"d": 86_400_000_000, "h": 3_600_000_000, "m": 60_000_000, "s": 1_000_000}
 
 
 # Markdown.
@@ -213,6 +235,8 @@ def python_api() -> Iterator[str]:
     yield "## Argument and result types"
     methods = [one for cls in listed.values() if cls.is_class for one in public(cls) if one.is_function]
     hints = [hint for one in methods for hint in (one.returns, *(each.annotation for each in one.parameters))]
+    records = [cls for cls in listed.values() if cls.is_class and "dataclass" in cls.labels]
+    hints += [one.annotation for cls in records for one in public(cls) if one.is_attribute]
     for name, path in sorted({(cls.name, cls.canonical_path) for cls in named_types(hints)}):
         if path not in listed:
             yield from (f"### {name}", description(source()[path]), f"Defined in `{path.rpartition('.')[0]}`.")
@@ -231,7 +255,37 @@ def named_types(hints: Iterable[Any]) -> Iterator[Any]:
 def public(cls: Any) -> list[Any]:
     """Return a class's public members. Exceptions omit inherited members, which their base class describes."""
     is_exception = any("Exception" in str(name) for base in cls.mro() for name in base.bases)
-    return [one for name, one in (cls.members if is_exception else cls.all_members).items() if name[0] != "_"]
+    members = cls.members if is_exception else cls.all_members
+    internal = INTERNAL.get(cls.name, "").split()
+    return [one for name, one in members.items() if name[0] != "_" and name not in internal]
+
+
+def default_value(expression: Any, hint: Any, owner: Any) -> Any:
+    """Replace a default that names a constant with its value. Enum members and sentinels keep their names."""
+    if not isinstance(expression, griffe.Expr) or not re.search(r"\b[A-Z_]{3,}\b", str(expression)):
+        return expression
+    module = importlib.import_module((owner.final_target if owner.is_alias else owner).module.path)
+    value = eval(str(expression), vars(module))
+    if isinstance(value, enum.Enum) or str(hint) == "Any":
+        return expression
+    return literal(value, duration="timedelta" in str(hint))
+
+
+def literal(value: Any, *, duration: bool = False) -> str:
+    """Format a value as a caller would write it. With ``duration``, an integer is a number of microseconds."""
+    if isinstance(value, Policy):
+        names = [
+            name for name in inspect.signature(Policy).parameters if getattr(value, name) != getattr(Policy(), name)
+        ]
+        arguments = [f"{name}={literal(getattr(value, name), duration=name != 'max_attempts')}" for name in names]
+        return f"Policy({', '.join(arguments)})"
+    if isinstance(value, Rate):
+        return f'Rate.parse("{value}")'
+    if isinstance(value, int) and duration:
+        return next(f'"{value // size}{unit}"' for unit, size in MICROSECONDS.items() if value % size == 0)
+    if type(value) is int:
+        return f"{value:_}"
+    return json.dumps(value) if isinstance(value, str) else repr(value)
 
 
 def fields(cls: Any) -> str:
@@ -245,7 +299,7 @@ def fields(cls: Any) -> str:
         if one.is_attribute and (text or (is_field and one.name not in arguments)):
             hint = f": {one.annotation}" if one.annotation else ""
             has_default = one.value and is_field and not str(one.value).startswith("field(")
-            default = f" = {one.value}" if has_default else ""
+            default = f" = {default_value(one.value, one.annotation, one)}" if has_default else ""
             lines.append(f"- `{one.name}{hint}{default}`" + (f": {text}" if text else ""))
     return "\n".join(lines)
 
@@ -255,6 +309,8 @@ def definition(title: str, item: Any, *, constructor: bool = True, level: int = 
     yield f"{'#' * level} `{title}`"
     function = item.members.get("__init__") if item.is_class else item
     if constructor and function is not None and function.is_function and function.lineno:  # 0 if generated
+        for one in function.parameters:
+            one.default = default_value(one.default, one.annotation, function)
         keyword = "async def" if "async" in function.labels else "def"
         yield f"```python\n{keyword} {function.signature(return_type=True)}: ...\n```"
     yield description(item) or MISSING

@@ -43,6 +43,13 @@ def test_every_export_is_described(package: str) -> None:
         assert section("python-api.md", f"`{package}.{name}`").strip()
 
 
+def test_the_python_reference_shows_default_values_and_omits_internal_methods() -> None:
+    page = (ROOT / "docs/python-api.md").read_text(encoding="utf-8")
+    assert set(re.findall(r" = (?:\d+ \* )?([A-Z_]{3,})\b", page)) == {"ANYTHING"}  # an exported sentinel
+    assert '= "2d"' in section("python-api.md", "`redrive.Policy`")
+    assert not re.findall(r"`Redrive\.(accept|tell|hurry)`", page)
+
+
 def test_every_command_and_option_is_listed() -> None:
     shared = keys("cli.md", "Global options")
     for path, command in COMMANDS.items():
