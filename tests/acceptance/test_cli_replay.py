@@ -91,6 +91,12 @@ def test_what_died_is_delivered_once_the_cause_is_mended(shop: Path) -> None:
     assert [action for (action,) in rows] == ["redrive.plan", "redrive.start", "redrive.done"]
 
 
+def test_a_replay_warns_if_no_worker_is_running(shop: Path) -> None:
+    ran = run("replay", *ACCOUNTING, "--reason", "fixed", "--yes", "--wait", "0s")
+    assert ran.code == 8
+    assert re.search(r"^warning: .*redrive worker$", ran.err, re.MULTILINE)
+
+
 def test_it_does_not_succeed_while_some_were_left_out(shop: Path) -> None:
     (one, *_) = (letter["delivery"] for letter in ok("dead", "list", "-o", "json").json["items"])
     ok("plan", "create", one, "--reason", "this one later")

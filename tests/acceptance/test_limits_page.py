@@ -10,9 +10,8 @@ from pathlib import Path
 import pytest
 from tests.acceptance.cli_rig import environment, ok, run
 
-from redrive.config.limits import parse_breaker, parse_limits
+from redrive.config.limits import parse_limits
 from redrive.domain import fairness
-from redrive.domain.breaker import BreakerRules
 from redrive.domain.decide import OWN_FAULTS_PER_ATTEMPT
 from redrive.domain.gates import Rate
 from redrive.insight.why import MAX_WINDOW_US
@@ -58,10 +57,9 @@ def test_every_command_of_the_page_runs(ledger: str) -> None:
     ok(*inline[1].split(), "--when-full", "flag")
 
 
-def test_the_tables_of_the_page_are_read_and_its_breaker_is_the_default() -> None:
-    limits, breaker = (tomllib.loads(block) for block in blocks("toml"))
+def test_the_configuration_example_is_valid() -> None:
+    (limits,) = (tomllib.loads(block) for block in blocks("toml"))
     assert len(parse_limits(limits["limits"])) == 4
-    assert parse_breaker(breaker["breaker"]) == BreakerRules()
 
 
 def test_the_numbers_in_the_text_are_the_codes() -> None:

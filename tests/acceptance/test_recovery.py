@@ -128,7 +128,7 @@ def test_where_the_answer_was_lost_the_receiver_can_tell_that_it_is_a_repeat(the
     (payment,) = ok(*PAYMENT).json["deliveries"]
     ok("up", "--until-idle")
     assert "may have taken effect" in ok("delivery", "timeline", payment).out
-    assert "in doubt: 1 " in ok("replay", payment).err
+    assert "unknown outcome: 1 " in ok("replay", payment).err
     assert "may have taken effect" in run("dead", "correct", payment, "{}", "--reason", "empty").err
 
     there.answers["/hooks"] = 200

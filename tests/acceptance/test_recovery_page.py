@@ -11,6 +11,7 @@ import pytest
 from tests.acceptance.cli_rig import call, ok, receiver, spawn, until
 
 from redrive import Event, Redrive
+from redrive.cli.output import TERMINAL_HEADINGS
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "recovery.md"
 FOLDER = """
@@ -31,7 +32,7 @@ def lines(text: str) -> list[str]:
 
 def is_progress(line: str) -> bool:
     """What is told meanwhile, where it takes longer."""
-    return line.startswith("releasing: ")
+    return line.startswith("replaying: ")
 
 
 @pytest.mark.promise("recovery-runbook")
@@ -41,7 +42,9 @@ def test_dead_deliveries_come_back_in_the_four_commands_of_the_page(
     monkeypatch.chdir(tmp_path)
     session = re.search(r"four commands\n.*?```console\n(.*?)```", PAGE.read_text("utf-8"), re.DOTALL)
     assert session is not None
-    piped = session[1].replace("EXCLUDED  TO REPLAY", "LEFT OUT  GO AGAIN")  # the page shows a terminal
+    piped = session[1]
+    for heading, shown in TERMINAL_HEADINGS.items():  # the page shows a terminal
+        piped = piped.replace(shown, heading)
     steps = [step.partition("\n") for step in piped.replace("667", "67").split("$ redrive ")[1:]]
     assert len(steps) == 4
     with receiver() as there:

@@ -105,7 +105,7 @@ def test_what_may_have_taken_effect_is_not_corrected_before_somebody_has_asked(d
     one = bury(desk, "a", UNSURE)
     with pytest.raises(Conflict, match="may have taken effect") as refused:
         letters(desk).correct(one, 2, reason="the amount was text")
-    assert str(refused.value.hint).endswith("--doubts-settled")
+    assert str(refused.value.hint).endswith("--allow-in-doubt")
     assert len(Operations(desk.ledger).search().items) == 1
     letters(desk).correct(one, 2, reason="the amount was text", doubts_settled=True)
     assert len(Operations(desk.ledger).search().items) == 2

@@ -24,6 +24,10 @@ COMMAND = re.compile(r"\bredrive((?: [a-z][a-z-]*)+)([^`\n\\#|\"']*)")
 OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
 
 
+def takes_arguments(command: Any) -> bool:
+    return any(one.param_type_name == "argument" for one in command.params)
+
+
 def unknown(text: str) -> list[str]:
     """What ``text`` has of commands and options that there are not. ``redrive keeps ...`` is a sentence."""
     missing = []
@@ -36,6 +40,8 @@ def unknown(text: str) -> list[str]:
         options = {"--help"} if command is None else {"--help", *(name for one in command.params for name in one.opts)}
         if command is None or not options.issuperset(OPTION.findall(found[2])):
             missing.append(found[0])
+        elif words and text[: found.start()].endswith(("`", "$ ")) and not takes_arguments(command):
+            missing.append(found[0].strip())
     return missing
 
 
@@ -44,6 +50,7 @@ def test_every_command_that_is_named_exists() -> None:
     seen = {str(path.relative_to(ROOT)): path.read_text(encoding="utf-8", errors="replace") for path in TEXTS}
     assert sum(len(COMMAND.findall(text)) for text in seen.values()) > 200
     assert {name: missing for name, text in seen.items() if (missing := unknown(text))} == {}
+    assert unknown("`redrive config show`") == ["redrive config show"]
     assert unknown("`redrive destination update x`, and `redrive up --until-ready`; redrive waits") == [
         "redrive destination update x",
         "redrive up --until-ready",

@@ -76,7 +76,7 @@ class Row:
 
     @cached_property
     def hints(self) -> Mapping[str, Any]:
-        """The view's type annotations."""
+        """The type annotations of the function that handles this route."""
         return get_type_hints(self.act)
 
     @cached_property

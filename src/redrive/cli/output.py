@@ -38,6 +38,23 @@ _STYLES: Final = {
     "retryable": ("↻", "yellow"),
     "permanent": ("✗", "red"),
 }
+TERMINAL_HEADINGS: Final = {
+    "ASKED FOR BY": "REQUESTED BY",
+    "CLOSED": "BLOCKED",
+    "DIED": "FAILED",
+    "DWELL": "QUEUE WAIT",
+    "ENDED AS": "FINAL STATE",
+    "FOR EXAMPLE": "SAMPLE",
+    "GATE": "SCOPE",
+    "GO AGAIN": "TO REPLAY",
+    "IN DOUBT": "UNKNOWN OUTCOME",
+    "LEFT OUT": "EXCLUDED",
+    "MATCH": "MATCHING",
+    "PLACES USED NOW": "CONCURRENCY USED",
+    "TOOK": "DURATION",
+    "WHAT CONTRADICTS WHAT": "INCONSISTENCY",
+}
+"""Column headings shown on a terminal, by piped heading. Piped headings never change, because scripts read them."""
 Cell = str | Text
 
 
@@ -148,7 +165,8 @@ class Output:
             return
         shown = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
         for name in head:
-            shown.add_column(name, justify="right" if name in right else "left", overflow="fold")
+            heading = TERMINAL_HEADINGS.get(name, name)
+            shown.add_column(heading, justify="right" if name in right else "left", overflow="fold")
         for row in rows:
             shown.add_row(*(cell if isinstance(cell, Text) else Text(safe(cell)) for cell in row))
         self.out.print(shown)

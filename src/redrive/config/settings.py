@@ -99,8 +99,8 @@ class Settings:
         reap: Seconds between checks for expired leases and deliveries.
         poll: Maximum seconds between checks for due deliveries.
         drain: Seconds to wait for running attempts on shutdown.
-        threads: Threads for synchronous handlers. None (written ``slots``) means one per slot.
-        solo_children: Maximum number of isolated processes. None means 8, or ``slots`` if that is lower.
+        threads: Threads for synchronous handlers. The value ``slots`` means one per slot.
+        solo_children: Maximum number of isolated processes. If unset, 8, or ``slots`` if that is lower.
         processes: Number of worker processes.
         max_payload: Maximum payload size, in bytes.
         allowed_private: Private networks (CIDRs) that SSRF protection allows.
@@ -116,7 +116,7 @@ class Settings:
         tenant: Default tenant for commands.
         actor: Default name that commands record in the audit log.
         check_schemas: Reject events that fail their JSON Schema when they are published.
-        console: Host and port on which ``redrive up`` serves the console. None (written ``off``) disables it.
+        console: Host and port on which ``redrive up`` serves the console. The value ``off`` disables it.
         log_format: Format of worker logs: ``text`` or ``json``.
         origins: The source of each explicitly set value.
     """

@@ -90,7 +90,9 @@ class Reader:
             self.notes.append(f"skipped rows with no time and no ID ({len(passed):,}): {passed[0]}")
         if not found:
             raise InvalidInput(
-                f"the log has no {queue} entries", param="from", hint=f"its first row has: {', '.join(first[0].cells)}"
+                f"no row of the log file matches the {queue} format",
+                param="from",
+                hint=f"its first row has: {', '.join(first[0].cells)}",
             )
         return found
 

@@ -147,7 +147,7 @@ class Letters:
                     f"delivery {view.id} {'took effect' if applied else 'may have taken effect'}",
                     param="id",
                     hint="a corrected delivery gets a new ID, so the receiver cannot deduplicate it; "
-                    + (then if applied else "check with the receiver first, then pass --doubts-settled"),
+                    + (then if applied else "check with the receiver first, then pass --allow-in-doubt"),
                 )
             made = self._enqueue_correction(tx, now, view, payload)
             if not close_letters(tx, [number], (CORRECTED, now, made, str(actor), reason)):

@@ -15,7 +15,7 @@ _PREPARES: Final = (
     *("logging.*", "warnings.*", "sys.path.*", "os.environ.*"),
     *("*.init", "*.setup", "*load_dotenv", "*.handler(*)", "*.schedule(*)", "*.confirm(*)"),
 )
-"""Patterns of setup calls that affect only the current process and are safe to repeat."""
+"""Patterns of setup calls that affect only the current process and are idempotent."""
 _ACTS: Final = ("enqueue", "publish", "run")
 """Prefixes of method names that count as side effects even in an assignment."""
 
@@ -51,7 +51,7 @@ def _acting(nodes: Iterable[ast.AST]) -> Iterator[int]:
 
 
 def _prepares(value: ast.expr) -> bool:
-    """Return whether an expression statement, such as a docstring or setup call, is safe to repeat."""
+    """Return whether an expression statement, such as a docstring or setup call, is idempotent."""
     if not isinstance(value, ast.Call):
         return isinstance(value, ast.Constant)
     called = ast.unparse(value.func)

@@ -458,5 +458,5 @@ def test_sqs_messages() -> None:
 
 
 def test_a_queue_can_be_named() -> None:
-    with pytest.raises(InvalidInput, match="no celery"):
+    with pytest.raises(InvalidInput, match=r"no row.*celery"):
         read(CSV, queue=Queue.CELERY)

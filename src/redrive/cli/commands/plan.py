@@ -9,13 +9,13 @@ import typer
 
 from redrive.cli.command import Reason, WhyNot, check_reason, command
 from redrive.cli.commands.redrive_output import (
+    COUNTS,
     PACING,
     SELECTION,
     WHY,
     Ids,
     Mended,
     Redrive,
-    count_headings,
     document,
     pacing,
     selection,
@@ -41,7 +41,7 @@ Digest = Annotated[
 def create(session: Session, options: dict[str, Any], deliveries: Ids = None, reason: Mended = None) -> int | None:
     """Save a fixed set of dead letters as a replay plan, without sending anything.
 
-    Shows which deliveries are included and why others are left out. Without --reason, this is only a preview. A large
+    Shows which deliveries are included and why others are excluded. Without --reason, this is only a preview. A large
     plan needs a second person's approval before it can start.
 
     Example: redrive plan create --destination orders --since 3h --reason 'receiver fixed'
@@ -95,7 +95,7 @@ def list_(
         for view in found
     ]
     counts = ("PLANNED", "DELIVERED", "FAILED AGAIN", "SKIPPED")
-    session.out.table(("ID", "STATE", *counts, "BY", "WHY", "CREATED"), rows, right=counts)
+    session.out.table(("ID", "STATE", *counts, "BY", "WHY", "CREATED"), rows, right=COUNTS)
     return 0
 
 
@@ -108,7 +108,6 @@ def show(session: Session, redrive: Redrive) -> int | None:
     out, now, shown = session.out, session.now(), view.shown
     names = session.operations.destination_names()
     out.line(sentence(view, now), style="bold")
-    counts = count_headings(session)
     rows = [
         (
             names.get(g["destination"], g["destination"]) or "-",
@@ -117,7 +116,7 @@ def show(session: Session, redrive: Redrive) -> int | None:
         )
         for g in shown["groups"]
     ]
-    out.table(("DESTINATION", "LAST REASON", *counts), rows, right=counts)
+    out.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
     show_sample(session, shown["sample"], view.created_at)
     died = [utc_us(datetime.fromisoformat(shown[name]), name) for name in ("oldest_at", "newest_at") if shown[name]]
     approved = "not required" if not view.needs_approval else "not yet"

@@ -54,6 +54,7 @@ _VERDICTS: Final[Mapping[str, str]] = {
     Verdict.APPLIED: "applied: it took effect",
 }
 SELECTION: Final[Mapping[str, Any]] = {name: option for name, option in FILTERS.items() if name != "state"}
+COUNTS: Final = ("MATCH", "LEFT OUT", "GO AGAIN", "IN DOUBT")
 _PANEL: Final = "Replay options"
 
 
@@ -78,7 +79,7 @@ PACING: Final[Mapping[str, Any]] = {
     "doubts_settled": _replay_option(
         bool,
         "--doubts-settled",
-        "Include the deliveries left out because they may already have taken effect. Check with the receiver first",
+        "Include the deliveries excluded because they may already have taken effect. Check with the receiver first",
         "--allow-in-doubt",
         panel="Duplicate risk",
     ),
@@ -156,8 +157,7 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
             )
             for group in found.groups
         ]
-        heads = count_headings(session)
-        out.table(("DESTINATION", "LAST REASON", *heads), rows, right=heads)
+        out.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
     if found.selected and found.oldest_at is not None:
         takes = span(round(found.selected * 1e6 / how.rate.per_second))
         out.line(
@@ -170,7 +170,7 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
     safe = sum(group.in_doubt for group in found.groups if group.recognised)
     if found.in_doubt > safe:
         out.note(
-            f"in doubt: {found.in_doubt - safe:,} may have taken effect; receivers that do not deduplicate by "
+            f"unknown outcome: {found.in_doubt - safe:,} may have taken effect; receivers that do not deduplicate by "
             "webhook-id may process these twice"
         )
     if safe:
@@ -222,13 +222,6 @@ def sentence(view: RedriveView, now: int) -> str:
     if state is State.DONE:
         return f"{what}, done: {progress.delivered:,} were delivered"
     return f"{what}, {state}: {progress.to_go:,} not sent and still dead-lettered"
-
-
-def count_headings(session: Session) -> tuple[str, ...]:
-    """Return the headings of a preview's counts. Piped output keeps the names that scripts depend on."""
-    if session.out.out.is_terminal:
-        return "MATCH", "EXCLUDED", "TO REPLAY", "IN DOUBT"
-    return "MATCH", "LEFT OUT", "GO AGAIN", "IN DOUBT"
 
 
 def totals(view: RedriveView) -> str:

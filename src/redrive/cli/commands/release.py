@@ -16,7 +16,7 @@ from redrive.cli.output import plural
 from redrive.cli.session import Session
 from redrive.cli.values import read_seconds
 from redrive.domain.gates import Rate
-from redrive.errors import InvalidInput
+from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.tables.redrives import RedriveView
 
 group = typer.Typer(help="Start, watch, halt or resume a planned replay.", no_args_is_help=True)
@@ -50,7 +50,8 @@ def watched(session: Session, redrive: str, wait_s: float, *, halt: bool = False
     """
     releases = session.app().releases
     with _interruptible() as stop:
-        with session.out.progress("releasing") as progress:
+        _warn_if_no_worker(session, redrive)
+        with session.out.progress("replaying") as progress:
             view = releases.watch(
                 redrive, stop=stop, wait_s=wait_s, seen=lambda now: progress(now.released + now.skipped, now.selected)
             )
@@ -61,6 +62,13 @@ def watched(session: Session, redrive: str, wait_s: float, *, halt: bool = False
     else:
         session.out.document(document(session, view))
     return view, stop.is_set()
+
+
+def _warn_if_no_worker(session: Session, redrive: str) -> None:
+    with contextlib.suppress(Forbidden):  # A restricted token cannot list workers.
+        idle = all(worker.silent for worker in session.operations.workers())
+        if idle and session.app().plans.show(redrive).state == "releasing":
+            session.out.warn("no worker is running to send this replay; start one: redrive worker")
 
 
 def halt(

@@ -46,10 +46,10 @@ def replay(
     preview.
 
     Each delivery gets a small new retry budget and keeps its ID and payload, so that receivers can deduplicate it.
-    Deliveries known to have taken effect are left out. Ctrl-C halts the replay, and unsent deliveries remain dead
+    Deliveries known to have taken effect are excluded. Ctrl-C halts the replay, and unsent deliveries remain dead
     letters.
 
-    Exits with 5 if deliveries failed again, were not sent or were left out, and with 8 if the replay has not finished.
+    Exits with 5 if deliveries failed again, were not sent or were excluded, and with 8 if the replay has not finished.
 
     Example: redrive replay --destination orders --since 3h --reason 'receiver fixed'
     """

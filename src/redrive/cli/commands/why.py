@@ -110,7 +110,7 @@ def _document(because: Because) -> dict[str, Any]:
 def figures(session: Session, window: Window = "5m") -> int | None:
     """Show statistics on queue wait, tenant fairness and limit usage.
 
-    Queue wait (the DWELL column) is the time from when a delivery is due until its attempt starts. Jain's fairness
+    Queue wait (DWELL when piped) is the time from when a delivery is due until its attempt starts. Jain's fairness
     index is 1 when tenants were served in proportion to their weights, and 1/n when only one of n tenants was served.
     """
     found = session.insight.figures(duration_us(window, "window"))

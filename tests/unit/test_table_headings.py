@@ -1,0 +1,16 @@
+"""Terminals show descriptive column headings, and pipes keep the released ones."""
+
+from __future__ import annotations
+
+import pytest
+from rich.console import Console
+
+from redrive.cli.output import Output
+
+
+@pytest.mark.parametrize(("terminal", "heading"), [(True, "SCOPE"), (False, "GATE")])
+def test_headings_change_only_on_a_terminal(capsys: pytest.CaptureFixture[str], terminal: bool, heading: str) -> None:
+    output = Output()
+    output.out = Console(force_terminal=terminal, color_system=None)
+    output.table(["GATE", "RATE"], [["crm", "5/s"]])
+    assert capsys.readouterr().out.split() == [heading, "RATE", "crm", "5/s"]
