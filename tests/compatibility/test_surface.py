@@ -14,7 +14,17 @@ from redrive.cli.main import app
 RECORDS = sorted(Path(__file__).parent.glob("*/library.pyi"))
 
 _NIGHT = "jobs were given up after half a minute, and outlive a night now"
+_WIDER_ARGUMENTS = (
+    "Child.__init__ column", "HoldSource.__init__ key", "Holds.__init__ object", "Holds.__init__ names",
+    "RetentionPolicy.__init__ key", "Rows.parameters keys",
+)  # fmt: skip
+_WIDER_ATTRIBUTES = (
+    "Child.column", "HoldSource.named", "HoldSource.key", "HoldSource.tenant", "HoldSource.holds", "Holds.object",
+    "Holds.names", "RetentionPolicy.tenant", "RetentionPolicy.key",
+)  # fmt: skip
 ON_PURPOSE: dict[str, str] = {
+    **dict.fromkeys(_WIDER_ARGUMENTS, "annotated with an alias that includes the released type"),
+    **dict.fromkeys(_WIDER_ATTRIBUTES, "has another type only if the policy uses an option added after 0.4.0"),
     "DestinationSettings.__init__ policy": "webhooks were given up after hours, and outlive a weekend now",
     "Redrive.handler policy": _NIGHT,
     "Policy.__init__ max_attempts": _NIGHT,
@@ -60,7 +70,7 @@ def test_the_latest_release_keeps_its_interfaces_without_a_recording(tmp_path: P
     record.surface(tmp_path / "source", tmp_path)
     library = (tmp_path / "library.pyi").read_text(encoding="utf-8")
     commands = (tmp_path / "command_line.txt").read_text(encoding="utf-8")
-    assert list(differences.library(library, today(library))) == []
+    assert dict(differences.library(library, today(library))).keys() <= {*_WIDER_ARGUMENTS, *_WIDER_ATTRIBUTES}
     assert list(differences.command_line(commands, surface.command_line(app))) == []
 
 

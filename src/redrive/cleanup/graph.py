@@ -133,7 +133,11 @@ class Graph:
 
     @cached_property
     def guards(self) -> list[Holds]:
-        """The tables whose writers must wait for batches. Without a ``tenant``, they wait for those of all tenants."""
+        """The legal hold and retention period tables that need a trigger, so that writes to them wait for a running
+        batch.
+
+        If an entry has a ``tenant`` column, a write waits only for that tenant's batches.
+        """
         found = []
         for node in self.nodes:
             for one in node.protections:
@@ -199,7 +203,8 @@ class Graph:
 
     @cached_property
     def subject(self) -> str:
-        """The policy's subject, plus the holds that it does not mention."""
+        """The description of the sweep's scope that is stored when it starts, including holds found through the schema.
+        """
         policy = self.policy
         shared = (*policy.others, *policy.child_sources)
         mentioned = {_term(one.table, one.holds) for one in shared}
@@ -207,7 +212,7 @@ class Graph:
         return "; ".join([policy.subject, *sorted(self._hold_terms - mentioned)])
 
     def may_do(self, subject: str) -> bool:
-        """Return whether the policy matches a sweep's subject and observes every hold source known at its start."""
+        """Return whether this policy may continue a sweep: it has the same scope, and all the original hold sources."""
         reflected = {term for term in subject.split("; ") if term.startswith(REFLECTED)}
         return self.policy.may_do(subject) and reflected <= self._hold_terms
 

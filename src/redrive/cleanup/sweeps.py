@@ -328,7 +328,7 @@ class Sweeps:
         try:
             seen = None if after is None else _order(self.show(after))
         except NotFound:
-            raise InvalidInput("after is not the ID of a sweep", param="after") from None
+            raise InvalidInput("the 'after' parameter must be a sweep ID", param="after") from None
         if policy == OWN_RETENTION:
             return own.latest(self._ledger(), limit, seen)
         if policy is not None:

@@ -48,7 +48,7 @@ def _shares(path: str, entry: Mapping[str, Any]) -> list[tuple[float, Sequence[A
 
 def _answers(path: str, answers: Sequence[Answer]) -> Sequence[Answer]:
     if not answers:
-        raise ValueError(f"{path}: no answers")
+        raise ValueError(f"{path}: the script lists no responses")
     for answer in answers:
         kinds = {"status", "hang_s", "rst", "close"} & set(answer)
         others = set(answer) - kinds - {"effect"}
