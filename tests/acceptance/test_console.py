@@ -1195,7 +1195,7 @@ def test_sweeps_page_shows_the_result_of_each_run(tmp_path: Path, monkeypatch: p
         assert "last=4" in link(ops.get("/sweeps?last=1").text, "Older")
         assert ops.get("/sweeps?last=x").status_code == 422
         page = text(ops, f"/sweeps/{SWEEP}")
-        assert "Receipts 1, one for each batch" in page
+        assert "receipts 1, one for each batch" in page
         assert "Done: 5 rows older than 2026-02-22 02:00 deleted" in page
         assert "acme complete 6 5 1" in page
         delivery = link(ops.get(f"/sweeps/{SWEEP}").text, "acme")
@@ -1212,7 +1212,7 @@ def test_failed_sweep_is_not_shown_as_running(tmp_path: Path) -> None:
         page, one = text(ops, "/sweeps"), text(ops, f"/sweeps/{SWEEP}")
     assert f"{SWEEP} partly failed Northgate: has_lines" in page
     assert f"partly failed {SWEEP} 1 of 2 2 1" in page
-    assert "Held Narrowed Failed Remaining Hold version Duration northgate dead 3 · · · 3 3" in one
+    assert "Held Retention extended Failed Remaining Hold version Duration northgate dead 3 · · · 3 3" in one
     assert re.search(r"kept for 180 d; version \w+", one)
 
 

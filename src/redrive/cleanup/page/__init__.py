@@ -33,7 +33,7 @@ _STATES: Final = {
 }
 """The CSS class, icon and label of each state."""
 _NOTE: Final = (
-    "Narrowed: kept because the retention period was lengthened. Failed: not retried automatically. "
+    "Retention extended: kept because the period grew during the sweep. Failed: not retried automatically. "
     "Hold version: the number of changes to the tenant's holds, as seen by the last batch."
 )
 _OWN_NOTE: Final = "Held: deliveries kept because they are unresolved dead letters."
