@@ -64,7 +64,7 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
         return
     for guard in rows.graph.guards:
         hold_version(db, guard, "")
-    for check in (_columns, _ages, _releases, hidden_health, _lock_timeout):
+    for check in (_longer_periods, _columns, _ages, _releases, hidden_health, _lock_timeout):
         yield from check(db, policy)
     yield from try_hold(db, rows, policy)
 
@@ -124,6 +124,22 @@ def _unblock(reference: Reference) -> str | None:
     return f'to delete both, add {{ table = "{link.table}", column = {column} }} to the children of {link.parent}'
 
 
+def _longer_periods(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
+    """Report policies that select some of the same table's rows in order to keep them for longer."""
+    for peer in policy.peers if policy.deletes else ():
+        if peer.where is None or not peer.deletes or peer.keep_us <= policy.keep_us or peer.database != policy.database:
+            continue
+        if peer.where not in (policy.where or "") and Catalog(db).overlap(peer.table, policy.table):
+            certain = policy.where is None and policy.divide is None and peer.age == policy.age
+            where = (f"({policy.where}) AND " if policy.where else "") + f"({peer.where}) IS NOT TRUE"
+            what = f"{policy.name} {'would' if certain else 'may'} delete rows that {peer.name} keeps for longer"
+            yield (
+                certain,
+                what,
+                f"to exclude them from {policy.name}, set where = {json.dumps(where, ensure_ascii=False)}",
+            )
+
+
 def _columns(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     age = types_of(db, policy.table)[policy.age]
     if db.dialect.name == "postgresql" and isinstance(age, sa.DateTime) and not age.timezone:
@@ -181,7 +197,7 @@ def _ages(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
             when = "before 1971" if last * UNITS[unit] <= 365 * DAY else "after 2160"
             yield (
                 True,
-                f"the newest {name} is from {when}, if it counts {unit}",
+                f"the newest {name} is from {when}, when read with unit {unit}",
                 f"set unit to the one that the column uses: {', '.join(UNITS)}",
             )
 

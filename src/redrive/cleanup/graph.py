@@ -6,7 +6,7 @@ once for each path that leads to it. Any other foreign key into the tree is a re
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 
@@ -28,6 +28,8 @@ class Link:
     where: str | None = None
     enforced: bool = field(default=True, compare=False)
     """Whether a foreign key backs the link. If so, locking a parent row prevents new rows from referring to it."""
+    as_text: tuple[str, ...] = field(default=(), compare=False)
+    """Text ``columns`` that store integer keys. SQLite uses their index only if the key is converted to text."""
 
     @property
     def pairs(self) -> list[tuple[str, str]]:
@@ -75,6 +77,8 @@ class Reference:
     """Whether it comes from the row's hold table. The row then counts as held rather than blocked."""
     immediate: bool = False
     """Whether the database checks it after each row rather than after the statement."""
+    deferred: bool = False
+    """Whether the database checks it at commit, so that the order of deletions does not matter."""
     unless: list[Node] = field(default_factory=list)
     """Nodes that are deleted early enough. Their rows do not block the root row that they are deleted with."""
 
@@ -117,9 +121,9 @@ class Graph:
     types: Mapping[str, Types]
     is_postgres: bool
 
-    def table(self, name: str) -> sa.TableClause:
-        """Build a new clause for one of the tables."""
-        types = self.types[name]
+    def table(self, name: str, columns: Iterable[str] | None = None) -> sa.TableClause:
+        """Build a new clause for one of the tables, by default with all its columns."""
+        types = self.types[name] if columns is None else {one: self.types[name][one] for one in columns}
         return table_of(name, types if self.is_postgres else dict.fromkeys(types, NullType()))
 
     @cached_property
@@ -129,7 +133,11 @@ class Graph:
 
     @cached_property
     def guards(self) -> list[Holds]:
-        """The tables whose writers must wait for batches. Without a ``tenant``, they wait for those of all tenants."""
+        """The legal hold and retention period tables that need a trigger, so that writes to them wait for a running
+        batch.
+
+        If an entry has a ``tenant`` column, a write waits only for that tenant's batches.
+        """
         found = []
         for node in self.nodes:
             for one in node.protections:
@@ -195,21 +203,46 @@ class Graph:
 
     @cached_property
     def subject(self) -> str:
-        """The policy's subject, plus the holds that it does not mention."""
+        """The description of the sweep's scope that is stored when it starts, including holds found through the schema.
+        """
         policy = self.policy
-        shared = (*policy.others, *(one for child in policy.children for one in child.sources))
+        shared = (*policy.others, *policy.child_sources)
         mentioned = {_term(one.table, one.holds) for one in shared}
         mentioned |= {_term(policy.table, holds) for holds in policy.all_holds}
         return "; ".join([policy.subject, *sorted(self._hold_terms - mentioned)])
 
     def may_do(self, subject: str) -> bool:
-        """Return whether the policy matches a sweep's subject and observes every hold source known at its start."""
+        """Return whether this policy may continue a sweep: it has the same scope, and all the original hold sources."""
         reflected = {term for term in subject.split("; ") if term.startswith(REFLECTED)}
         return self.policy.may_do(subject) and reflected <= self._hold_terms
 
     @cached_property
     def _hold_terms(self) -> set[str]:
         return {_term(node.table, one.holds) for node in self.nodes for one in node.protections}
+
+    # Kept for callers of earlier releases
+
+    @property
+    def by_text(self) -> frozenset[Holds]:
+        """The hold sources on SQLite that refer to a text column."""
+        return frozenset(
+            one.holds
+            for node in self.nodes
+            for one in node.protections
+            if isinstance(one.holds, Holds) and not self.is_postgres
+            if any(isinstance(self.types[node.table][name], sa.String) for name in one.names)
+        )
+
+    @property
+    def closed_too(self) -> frozenset[Holds]:
+        """The hold sources whose foreign key keeps a row after the hold is released."""
+        return frozenset(
+            one.holds
+            for node in self.nodes
+            for one in node.protections
+            if isinstance(one.holds, Holds)
+            if any(key.is_hold and last_name(key.link.table) == last_name(one.holds.table) for key in node.references)
+        )
 
 
 def _term(table: str, holds: Holds | RowHold) -> str:

@@ -7,10 +7,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import groupby
+from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
+from redrive._compat import lazy_names
 from redrive.cleanup.columns import Types, quoted, split_name, types_of
 from redrive.cleanup.policy import last_name
 from redrive.cleanup.tables import dialect_of, statement
@@ -26,6 +28,8 @@ class ForeignKey:
     referred: tuple[str, ...]
     action: str
     """The ON DELETE action, such as ``CASCADE``."""
+    deferred: bool = False
+    """Whether the key is checked at commit."""
 
     @property
     def pairs(self) -> set[tuple[str, str]]:
@@ -76,6 +80,8 @@ class Catalog:
         """Return the column that makes a reference polymorphic, such as ``record_type`` for ``record_id``."""
         stem = re.sub(r"_?(uuid|id|pk|key)$", "", column.lower()).replace("_", "")
         pattern = rf"{re.escape(stem)}((content)?type|kind|class|model|table)(id|name)?"
+        if stem.endswith("object"):  # Django's generic relations
+            pattern += rf"|{re.escape(stem.removesuffix('object'))}((content)?type|ct)(id)?"
         if stem in ("object", "record", "row", "entity"):
             pattern += "|contenttype(id)?|(table|model)(name)?"
         found = (name for name in self.columns(table) if re.fullmatch(pattern, name.lower().replace("_", "")))
@@ -168,10 +174,10 @@ class Catalog:
         found = []
         rows = self.db.execute(statement("foreign_keys", dialect_of(self.db))).all()
         for (table, _), pairs in groupby(rows, key=lambda row: (row[0], row[1])):
-            _, _, own, to, referred, action = zip(*pairs, strict=True)
+            _, _, own, to, referred, action, deferred = zip(*pairs, strict=True)
             parent = _unquoted(to[0]) if self.is_postgres else self.known_as(to[0])
             if self.is_postgres or (all(referred) and self._inspector.has_table(parent)):
-                found.append(ForeignKey(_unquoted(table), own, parent, referred, action[0]))
+                found.append(ForeignKey(_unquoted(table), own, parent, referred, action[0], bool(deferred[0])))
         return found
 
     def _normalised(self, key: ForeignKey) -> ForeignKey:
@@ -187,3 +193,14 @@ def _spelled(name: str, known: Sequence[str]) -> str:
 
 def _unquoted(name: str) -> str:
     return name.replace('"', "")
+
+
+if TYPE_CHECKING:
+    from redrive.cleanup.legacy import ForeignKeys as ForeignKeys
+    from redrive.cleanup.legacy import check_children as check_children
+    from redrive.cleanup.legacy import keeping_cases as keeping_cases
+    from redrive.cleanup.legacy import known_as as known_as
+else:
+    __getattr__ = lazy_names(
+        __name__, "redrive.cleanup.legacy", "ForeignKeys", "check_children", "keeping_cases", "known_as"
+    )

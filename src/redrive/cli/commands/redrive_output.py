@@ -58,6 +58,7 @@ _VERDICTS: Final[Mapping[str, str]] = {
     Verdict.APPLIED: "applied: it took effect",
 }
 SELECTION: Final[Mapping[str, Any]] = {name: option for name, option in FILTERS.items() if name != "state"}
+COUNTS: Final = ("MATCH", "LEFT OUT", "GO AGAIN", "IN DOUBT")
 _PANEL: Final = "Replay options"
 
 
@@ -82,7 +83,7 @@ PACING: Final[Mapping[str, Any]] = {
     "doubts_settled": _replay_option(
         bool,
         "--doubts-settled",
-        "Include the deliveries left out because they may already have taken effect. Check with the receiver first",
+        "Include the deliveries excluded because they may already have taken effect. Check with the receiver first",
         "--allow-in-doubt",
         panel="Duplicate risk",
     ),
@@ -160,8 +161,7 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
             )
             for group in found.groups
         ]
-        heads = ("MATCH", "LEFT OUT", "GO AGAIN", "IN DOUBT")
-        out.table(("DESTINATION", "LAST REASON", *heads), rows, right=heads)
+        out.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
     if found.selected and found.oldest_at is not None:
         takes = span(round(found.selected * 1e6 / how.rate.per_second))
         out.line(
@@ -176,13 +176,13 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
         out.note(f"in doubt: {found.in_doubt - safe:,} may have taken effect, so they may be processed twice")
     elif found.in_doubt > safe:
         out.note(
-            f"in doubt: {found.in_doubt - safe:,} may have taken effect; receivers that do not deduplicate by "
+            f"unknown outcome: {found.in_doubt - safe:,} may have taken effect; receivers that do not deduplicate by "
             "webhook-id may process these twice"
         )
     if safe:
         out.note(f"safe: {safe:,} may have taken effect, but their receivers have detected duplicates before")
     for why, count in found.left_out.items():
-        out.note(f"left out: {count:,} that {WHY.get(why, why)}")
+        out.note(f"excluded: {count:,} that {WHY.get(why, why)}")
         if why == LeftOut.APPLIED and found.applied:
             these = "them" if count == len(found.applied) else f"the first {len(found.applied)} of them"
             named = " ".join(found.applied)
@@ -235,7 +235,7 @@ def totals(view: RedriveView) -> str:
     progress = view.progress
     return (
         f"{progress.selected:,} selected = {progress.delivered:,} delivered + {progress.failed:,} failed again + "
-        f"{progress.skipped:,} skipped + {progress.under_way:,} under way + {progress.to_go:,} to go"
+        f"{progress.skipped:,} skipped + {progress.under_way:,} in progress + {progress.to_go:,} remaining"
     )
 
 
