@@ -54,6 +54,7 @@ class Importer:
     async def run(self, progress: Callable[[int], None] = lambda done: None) -> None:
         """Import until the dead-letter queue is empty, and let workers resume a stopped import."""
         await register(self._ledger, self._source)
+        await self._ledger.transact(_limit_cache, "maintenance")
         while (drained_at := await self.read_batch()) is None:
             progress(self.counts["imported"] + self.counts["already_imported"])
         await self._ledger.transact(lambda tx, now: self._update(tx, "foreign_queue_stop", None), "maintenance")
@@ -117,6 +118,12 @@ class Importer:
 
     def _update(self, tx: Tx, statement: str, value: object) -> None:
         tx.many(sql(statement), [(queue.name, value) for queue in self._source.origins])
+
+
+def _limit_cache(tx: Tx, now: int) -> None:
+    """Keep SQLite from filling its page cache with payloads that the importing process never reads again."""
+    if tx.dialect == "sqlite":
+        tx.run(sql("foreign_small_cache"))
 
 
 def stopped(name: str, reason: str) -> Conflict:

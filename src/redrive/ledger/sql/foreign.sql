@@ -29,6 +29,10 @@ UPDATE {schema}.foreign_queue SET stopped = $2::text WHERE queue = $1::text
 SELECT DISTINCT f.queue FROM {schema}.redrive_item i CROSS JOIN {schema}.foreign_letter f
 WHERE i.state = 'under_way' AND f.seq = i.seq
 
+-- name: foreign_small_cache (sqlite)
+-- Limit this connection's page cache to 4 MiB.
+PRAGMA cache_size = -4096
+
 -- name: foreign_insert
 -- Parameters in column order.
 INSERT INTO {schema}.foreign_letter (seq, queue, origin, foreign_id, ordinal, job_id, body_hash, reason, task,
