@@ -187,6 +187,7 @@ def test_an_oversized_message_stays_in_the_broker_and_stops_the_import(
     assert run("dead", "import", "orders", "-o", "json").error["code"] == "conflict"
     assert stored_bodies() == [(b"small", "consumer_rejected")]
     assert app.ledger.read_sync(foreign_letters.queues)["orders"].stopped
+    assert run("status", "-o", "json").json["queues"][0]["state"] == "import_stopped"
     assert [one.body for one in until(lambda: rabbit.consume(rabbit.dead))] == [b"too large"]
     import_letters()
     assert app.ledger.read_sync(foreign_letters.queues)["orders"].stopped is None

@@ -18,6 +18,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.checks import Finding, failed, ok, warning
 from redrive.ledger.records import Record
 from redrive.ledger.stats import fleet
+from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tx import Tx
 
 _STATUS_S: Final = 5.0
@@ -32,7 +33,8 @@ class QueueStatus(Record):
         consume: The handler that runs the queue's messages, if any.
         messages: Number of messages waiting in the broker, or None if unknown.
         dead_messages: Number of messages in the broker's dead-letter queue, or None if unknown.
-        state: ``unavailable``, ``missing``, ``no_worker``, ``paused``, ``backlog``, ``dead_messages`` or ``ok``.
+        state: ``unavailable``, ``missing``, ``no_worker``, ``paused``, ``backlog``, ``import_stopped``,
+            ``dead_messages`` or ``ok``.
         problem: A description of any state other than ``ok``.
         advice: How to resolve the problem.
     """
@@ -67,7 +69,7 @@ class QueueStatus(Record):
 def statuses(ledger: Ledger, queues: Collection[QueueSettings]) -> list[QueueStatus]:
     """Query the brokers and the ledger. Blocks. A broker failure is a state, not an exception."""
     found, now = list(zip(queues, _probe_all(queues, _STATUS_S), strict=True)), ledger.estimate()
-    return ledger.read_sync(lambda tx: [_with_consumer(tx, now, queue, status) for queue, status in found])
+    return ledger.read_sync(lambda tx: [_with_consumer(tx, now, queue, _with_import(tx, one)) for queue, one in found])
 
 
 def check(queues: Collection[QueueSettings], handlers: Collection[str] | None) -> Iterator[Finding]:
@@ -117,6 +119,15 @@ async def _depth(queue: QueueSettings) -> Depth:
         raise BrokerError(f"the broker did not respond within {queue.timeout:g} s") from None
     finally:
         await broker.close()
+
+
+def _with_import(tx: Tx, status: QueueStatus) -> QueueStatus:
+    """Add the reason that workers have stopped importing a queue's dead letters, if there is one."""
+    imported = foreign_letters.queues(tx).get(status.name)
+    if imported is None or imported.stopped is None or not status.is_up:
+        return status
+    advice = f"fix the cause, then run: redrive dead import {status.name}"
+    return replace(status, state="import_stopped", problem=f"importing has stopped: {imported.stopped}", advice=advice)
 
 
 def _with_consumer(tx: Tx, now: int, queue: QueueSettings, status: QueueStatus) -> QueueStatus:

@@ -16,6 +16,7 @@ _SIGNS: Final = {
     "no_worker": Sign("warn", "warn", "no worker"),
     "paused": Sign("pause", "warn", "paused"),
     "backlog": Sign("warn", "warn", "backpressure"),
+    "import_stopped": Sign("warn", "warn", "import stopped"),
     "dead_messages": Sign("warn", "warn", "dead letters"),
     "ok": Sign("ok", "off", "healthy"),
 }
