@@ -69,6 +69,7 @@ class QueueSettings:
         auto_import: Whether workers import dead letters continuously. Written ``import``.
         idempotent: Whether the queue's consumer can safely process a message twice.
         watch: How long a replay waits to see whether a message is dead-lettered again.
+        sandboxed: Whether a test sandbox has replaced the broker. Not a configuration option.
     """
 
     name: str
@@ -95,6 +96,7 @@ class QueueSettings:
     auto_import: bool = False
     idempotent: bool = False
     watch: float | None = None
+    sandboxed: bool = False
 
     @property
     def handler(self) -> str:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
+from redrive.bridge.message import decode
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import key_text
 from redrive.ledger import opening
@@ -19,6 +20,7 @@ from redrive.ledger.queries import timeline
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.queries.search import search_deliveries
 from redrive.ledger.statements import sql
+from redrive.queues.url import DATABASE
 from redrive.runtime.runner import run_loop
 from redrive.testing.clock import Clock
 from redrive.testing.inbox import Inbox
@@ -72,6 +74,7 @@ class Sandbox:
 
     Nothing runs until you call :meth:`drain`. Handlers then run as they do in a worker: payloads pass through JSON,
     attempts are counted and failures are retried. Schedules are paused; trigger one with ``app.schedules.run(name)``.
+    The application's message brokers are not contacted.
 
     Args:
         app: The application. It can be in only one sandbox at a time.
@@ -97,6 +100,11 @@ class Sandbox:
             app.url += f"{'&' if '?' in app.url else '?'}schema=redrive_test_{secrets.token_hex(6)}"
         app.environment = ENVIRONMENT
         app.worker_settings = replace(app.worker_settings, solo_children=0)
+        app.mechanism = DATABASE
+        self._queues = app.queues
+        app.add_queues(
+            {name: replace(one, sandboxed=True, consume=None, auto_import=False) for name, one in app.queues.items()}
+        )
         app._clock = self.clock
         app._random = lambda: 0.5
         app.init()
@@ -112,6 +120,7 @@ class Sandbox:
         finally:
             for name, value in self._before.items():
                 setattr(self.app, name, value)
+            self.app.add_queues(self._queues)
             for inbox in self._inboxes:
                 inbox.close()
             self._folder.cleanup()
@@ -242,13 +251,15 @@ class Sandbox:
         return inbox
 
 
-_MOVED: Final = ("url", "environment", "worker_settings", "_clock", "_random", "_guard")
+_MOVED: Final = ("url", "environment", "mechanism", "worker_settings", "_clock", "_random", "_guard")
 """Application attributes that a sandbox replaces and restores."""
 
 
 def _work(tx: Tx, view: DeliveryView) -> Work:
     content_type, body = tx.rows(sql("payload"), (timeline.find(tx, view.id),))[0]
-    return Work(view, json.loads(body) if content_type == "application/json" else bytes(body))
+    message = decode(bytes(body), content_type)
+    is_json = message.properties.get("content_type") == "application/json"
+    return Work(view, json.loads(message.body) if is_json else message.body)
 
 
 class _Raised(logging.Handler):

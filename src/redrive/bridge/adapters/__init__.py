@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from importlib import import_module
 
+from redrive.bridge.adapters.sandbox import SandboxBroker
 from redrive.bridge.broker import Broker
 from redrive.bridge.settings import KINDS, QueueSettings
 from redrive.errors import ConfigError
@@ -12,6 +13,8 @@ from redrive.process import fork
 
 def open_broker(settings: QueueSettings) -> Broker:
     """Return an unconnected adapter. Raises :class:`ConfigError` if the extra is missing or the URL is unusable."""
+    if settings.sandboxed:
+        return SandboxBroker()
     try:
         with fork.GATE:
             module = import_module(f"{__name__}.{settings.kind.replace('-', '_')}")

@@ -1,0 +1,36 @@
+"""The stand-in for every broker while an application is in a test sandbox."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from redrive.bridge.broker import Depth, Outgoing, Received
+from redrive.domain.outcome import DELIVERED, Outcome
+
+
+class SandboxBroker:
+    """Confirms and discards every message. Implements :class:`~redrive.bridge.broker.Broker`."""
+
+    async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
+        return [DELIVERED] * len(batch)
+
+    async def receive(self, limit: int, wait_s: float, *, dead: bool = False) -> list[Received]:
+        return []
+
+    async def ack(self, batch: Sequence[Received]) -> None:
+        pass
+
+    async def reject(self, batch: Sequence[Received]) -> None:
+        pass
+
+    async def depth(self) -> Depth:
+        return Depth(0, 0)
+
+    async def retry_window_s(self) -> float | None:
+        return None
+
+    async def setup(self) -> list[str]:
+        return []
+
+    async def close(self) -> None:
+        pass
