@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import json
 from collections.abc import Iterator
@@ -17,7 +18,9 @@ import redis
 from tests.brokers.support import connect, new_queue, node_worker
 
 from redrive.bridge.broker import Outgoing, QueueMissing
+from redrive.bridge.letters import formats
 from redrive.bridge.message import ID_HEADER, Message, Typed, decode, encode
+from redrive.queues.broker import check
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*BlockingConnection:DeprecationWarning")
 OK = "delivered/ok"
@@ -123,6 +126,39 @@ def test_rabbitmq_returns_a_dead_letter_unchanged_to_its_origin_only(
     assert vars(properties) == vars(pika.BasicProperties(headers=headers, priority=3))
     assert isinstance(properties.headers["long"], pika.data.LongLong)
     assert channel.basic_get(sibling)[0] is None
+
+
+def test_rabbitmq_does_not_mistake_a_delay_queue_for_the_origin(request: pytest.FixtureRequest, channel: Any) -> None:
+    table = new_queue(request, "rabbitmq")
+    queue, delay = table["queue"], table["queue"] + "-delay"
+    forward = {"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}
+    with connect(table) as client:
+        client.setup()
+        channel.queue_declare(delay, durable=True, arguments=forward)
+        channel.basic_publish("", delay, b"delayed")
+        method, _, _ = next(channel.consume(queue, inactivity_timeout=60))
+        channel.basic_reject(method.delivery_tag, requeue=False)
+        letter = formats.read("rabbitmq", client.take(1, dead=True)[0])
+    assert (letter.origin, letter.reason) == (queue, "consumer_rejected")
+
+
+def test_rabbitmq_takes_all_returned_messages_in_one_batch(
+    request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("redrive.bridge.adapters.amqp._REFILL_S", 60)
+    with connect(new_queue(request, "rabbitmq")) as client:
+        client.setup()
+        client.send(*[Message(b"x" * 50_000)] * 60)
+        client.take(60)
+        client.close()
+        assert len(client.receive(60, 60)) == 60
+
+
+def test_rabbitmq_accepts_celerys_url_for_the_default_vhost(request: pytest.FixtureRequest, rabbitmq_url: str) -> None:
+    url = rabbitmq_url.replace("/%2F", "//")
+    with connect(new_queue(request, "rabbitmq", url=url)) as client:
+        assert client.setup()
+    assert asyncio.run(check(url, "testing")).state == "ok"
 
 
 def test_sqs_fifo_deduplicates_retries_but_not_replays(request: pytest.FixtureRequest) -> None:

@@ -58,6 +58,8 @@ class BrokerUrl:
         if kind == "sqs" and (parts.query or "@" in parts.netloc or not re.fullmatch(r"(/[\w-]+){2,}", parts.path)):
             raise _invalid("is not an SQS queue URL")
         address = parts._replace(scheme=parts.scheme.replace("valkey", "redis"), query=urlencode(options))
+        if kind == "rabbitmq" and parts.path == "//":  # Celery's spelling of the default virtual host
+            address = address._replace(path="/%2F")
         shown = parts._replace(netloc=parts.netloc.rpartition("@")[2], query=f"queue={queue}" if queue else "")
         return cls(kind, address.geturl(), queue, shown.geturl())
 

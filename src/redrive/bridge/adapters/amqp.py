@@ -25,6 +25,8 @@ from redrive.errors import ConfigError
 _ACCESS_REFUSED: Final = 403
 _NOT_FOUND: Final = 404
 _CLOSE_S: Final = 2.0
+_REFILL_S: Final = 0.25
+"""Seconds without a delivery after which a batch of redelivered messages is considered complete."""
 _SIZE_LIMIT: Final = re.compile(r"larger than (?:configured )?max size (\d+)")
 
 
@@ -45,6 +47,7 @@ def _parameters(settings: QueueSettings) -> pika.URLParameters:
         parameters = pika.URLParameters(url)
     except Exception:
         raise ConfigError(f"queues.{settings.name}: url has an invalid user or query option", param="queues") from None
+    parameters.virtual_host = parameters.virtual_host or "/"  # Celery writes the default as amqp://HOST//
     parameters.connection_attempts = 1
     parameters.socket_timeout = parameters.stack_timeout = parameters.blocked_connection_timeout = settings.timeout
     # pika disconnects on a larger message, which would then block the queue.
@@ -182,13 +185,23 @@ class Channel:
             await self.call("basic_consume", queue, self._on_message)
             self._prefetch = limit
         if not self._inbox:
-            self._arrived.clear()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(wait_s):
-                    await self._arrived.wait()
+            await self._arrives_within(wait_s)
+        # Take all redelivered messages now. Those left behind would be returned again at the next disconnection, and a
+        # quorum queue drops a message after 20 deliveries.
+        while self.error is None and 0 < len(self._inbox) < limit and self._inbox[-1][1].redelivered:
+            if not await self._arrives_within(_REFILL_S):
+                break
         if self.error is not None:
             raise self.error
         return [self._inbox.popleft() for _ in range(min(limit, len(self._inbox)))]
+
+    async def _arrives_within(self, seconds: float) -> bool:
+        """Wait for a delivery or a failure, and return False on timeout."""
+        self._arrived.clear()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._arrived.wait()
+        return self._arrived.is_set()
 
     def publish(self, exchange: str, key: str, body: bytes, properties: dict[str, Any]) -> asyncio.Future[Outcome]:
         """Publish a mandatory message. The channel must be in confirm mode."""

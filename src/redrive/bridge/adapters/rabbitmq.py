@@ -193,10 +193,13 @@ class Adapter:
 
 
 def _origin(headers: Mapping[str, Any], default: str) -> dict[str, Any]:
-    """Find the queue and routing key of a message's first death. ``x-death`` lists the latest death first."""
+    """Find the queue and routing key of a message's first failure. ``x-death`` lists the latest death first."""
     listed = headers.get("x-death")
     deaths = [death for death in reversed(listed) if isinstance(death, dict)] if isinstance(listed, list) else []
     queue = str(headers.get("x-first-death-queue") or (deaths and deaths[0].get("queue")) or default)
+    if headers.get("x-first-death-reason") == "expired":  # perhaps only in a delay queue, on the way to its consumer
+        failures = (death for death in deaths if death.get("queue") == default or death.get("reason") != "expired")
+        queue = str(next(failures, {}).get("queue", queue))
     keys = next((death.get("routing-keys") for death in deaths if death.get("queue") == queue), None)
     return {"queue": queue, "routing_key": keys[0] if keys and isinstance(keys, list) else queue}
 

@@ -78,7 +78,7 @@ def read(kind: str, received: Received) -> Letter:
     else:
         job = _celery_task(message.headers)
         foreign_id = _content_hash(message)
-        reason = _RABBITMQ_REASONS.get(_label(message.headers.get("x-first-death-reason")), Category.UNSPECIFIED)
+        reason = _RABBITMQ_REASONS.get(_death_reason(message.headers, origin.get("queue")), Category.UNSPECIFIED)
     return Letter(
         payload=encode(message),
         body_hash=_sha256(message.body),
@@ -92,6 +92,15 @@ def read(kind: str, received: Received) -> Letter:
         task=_label(job.get("task")),
         expires_at=_instant(job.get("expires")),
     )
+
+
+def _death_reason(headers: Mapping[str, Any], queue: str | None) -> str | None:
+    """Return RabbitMQ's reason for first dead-lettering a message from ``queue``."""
+    deaths = headers.get("x-death")
+    for death in reversed(deaths) if isinstance(deaths, list) else ():
+        if isinstance(death, dict) and death.get("queue") == queue:
+            return _label(death.get("reason"))
+    return _label(headers.get("x-first-death-reason"))
 
 
 def _content_hash(message: Message) -> str:
