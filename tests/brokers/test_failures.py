@@ -81,6 +81,7 @@ def relay(url: str, tls: ssl.SSLContext | None = None) -> Iterator[Relay]:
     ("body", "category", "timeout"),
     [(b'"DISCONNECT"', "connection_lost", 60), pytest.param(b'"SILENCE"', "timeout_sent", 4, marks=pytest.mark.full)],
 )
+@pytest.mark.promise("send-no-hidden-retry")
 def test_a_lost_response_is_unknown_and_the_client_does_not_retry(
     request: pytest.FixtureRequest, kind: str, body: bytes, category: str, timeout: int
 ) -> None:
@@ -102,6 +103,7 @@ def test_an_unreachable_broker_is_retryable(request: pytest.FixtureRequest, kind
 
 
 @pytest.mark.parametrize("kind", FIXTURES)
+@pytest.mark.promise("broker-tls-verified")
 def test_tls_verifies_the_authority_and_the_host(request: pytest.FixtureRequest, tmp_path: Path, kind: str) -> None:
     table, authority = new_queue(request, kind), Authority(tmp_path, "authority")
     own = authority.issue("client", host="client.test")
@@ -120,6 +122,7 @@ def test_tls_verifies_the_authority_and_the_host(request: pytest.FixtureRequest,
 
 
 @pytest.mark.parametrize("kind", ["rabbitmq", "redis-stream", "bullmq"])
+@pytest.mark.promise("broker-password-not-logged")
 def test_a_refused_password_is_retryable_and_never_logged(
     request: pytest.FixtureRequest, caplog: pytest.LogCaptureFixture, kind: str
 ) -> None:

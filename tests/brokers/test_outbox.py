@@ -38,6 +38,7 @@ def create(tmp_path: Path) -> Iterator[Factory]:
 
 
 @pytest.mark.parametrize("kind", ["rabbitmq", "sqs", "sqs.fifo", "redis-stream"])
+@pytest.mark.promise("send-transactional")
 def test_only_committed_messages_are_published(
     request: pytest.FixtureRequest, create: Factory, tmp_path: Path, kind: str
 ) -> None:
@@ -91,6 +92,7 @@ def test_postgres_transactions_and_sql_enqueue(request: pytest.FixtureRequest, c
     assert [letter.category for letter in app.operations.dead().items] == ["payload_invalid"]
 
 
+@pytest.mark.promise("send-outage-keeps-message")
 def test_an_outage_spends_the_budget_and_keeps_the_message(create: Factory) -> None:
     url = f"amqp://127.0.0.1:{free_port()}"
     app = create({"kind": "rabbitmq", "url": url, "policy": {"max_attempts": 3, "base": 0.01}})
@@ -104,6 +106,7 @@ def test_an_outage_spends_the_budget_and_keeps_the_message(create: Factory) -> N
     assert app.operations.show(job.delivery_id).disposition == "dead"
 
 
+@pytest.mark.promise("send-limits")
 def test_pauses_and_limits_apply(request: pytest.FixtureRequest, create: Factory) -> None:
     table = new_queue(request, "redis-stream")
     app = create(table, limits={"destination": {"orders": {"rate": "1/h", "max_waiting": 2}}})
