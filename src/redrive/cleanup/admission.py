@@ -95,9 +95,10 @@ def sweep_id(policy: str, due_at: int) -> str:
 def admit(
     target: Target, policy: RetentionPolicy, due_at: int, now: Callable[[], int], queue: Queue, stop: str | None = None
 ) -> str:
-    """Admit a sweep, or finish an interrupted admission, and return its ID. Blocks, and uses constant memory.
+    """Start a sweep by splitting its expired rows into partitions and enqueuing a job for each. Return the sweep's ID.
 
-    If ``stop`` gives a reason, a new sweep is only recorded, and waits for confirmation.
+    Continues where an interrupted call stopped. Blocks, and uses constant memory. If ``stop`` gives a reason, a new
+    sweep is only recorded, and waits for confirmation.
     """
     sweep, rows = sweep_id(policy.name, due_at), target.rows(policy)
     before, found, many = 0, list[Partition](), FIRST
@@ -123,7 +124,10 @@ def admit(
 def _begin(
     db: Connection, rows: Rows, sweep: str, policy: RetentionPolicy, due_at: int, now: int, stop: str | None
 ) -> None:
-    """Record the sweep's subject and cutoff, unless it has already begun. Neither can widen afterwards."""
+    """Record a new sweep with its table, holds, action and cutoff time, so that it cannot cover more rows later.
+
+    Does nothing if the sweep is already recorded.
+    """
     if db.execute(sa.select(SWEEP.c.sweep).where(SWEEP.c.sweep == sweep)).first() is not None:
         return
     ahead = due_at - own_time(db)
@@ -153,7 +157,7 @@ def _begin(
 
 
 def _list_all(db: Connection, policy: str, sweep: str, divided: Iterable[dict[str, Any]]) -> int:
-    """List the partitions from a ``divide`` function, and return their number.
+    """Store the sweep partitions that the policy's custom ``divide`` function yields, and return how many there are.
 
     This runs in the transaction that begins the sweep, so the function is called once and an error leaves no trace.
     """
@@ -212,7 +216,7 @@ def _put_in_order(db: Connection, sweep: str) -> None:
 
 
 def _waiting(db: Connection, sweep: Any) -> list[Partition]:
-    """Return listed partitions that may not have been enqueued yet."""
+    """Return the sweep's next stored partitions whose jobs may not have been enqueued yet."""
     if sweep.partitions == sweep.queued:
         return []
     part = PARTITION.c
@@ -226,7 +230,7 @@ def _waiting(db: Connection, sweep: Any) -> list[Partition]:
 
 
 def _list(db: Connection, rows: Rows, sweep: Any, now: int, many: int) -> list[Partition]:
-    """List the partitions of up to ``many`` more tenants. If none remain, mark the sweep as admitted."""
+    """Store and return the partitions of up to ``many`` more tenants. If none remain, mark the sweep fully enqueued."""
     mine = sa.update(SWEEP).where(SWEEP.c.sweep == sweep.sweep)
     bounds, listed = list[Scope](), None
     if sweep.listed != DIVIDED:
@@ -252,7 +256,10 @@ def _list(db: Connection, rows: Rows, sweep: Any, now: int, many: int) -> list[P
 def _next(
     db: Connection, rows: Rows, cutoff_at: int, many: int, tenant: Value | None, place: Place | None
 ) -> tuple[list[Scope], tuple[Value, Place | None] | None]:
-    """Return the partitions after a tenant or a position in its rows, and the point reached (None at the end)."""
+    """Return the row ranges of a sweep's next partitions, and a cursor to continue from (None at the end).
+
+    The cursor is a ``tenant`` and, if only some of its rows are covered so far, the ``place`` of the last such row.
+    """
     if tenant is not None and place is not None:
         return _divide(db, rows, Scope(tenant, cutoff_at, place))
     found: list[Scope] = []
@@ -267,7 +274,7 @@ def _next(
 
 
 def _divide(db: Connection, rows: Rows, rest: Scope) -> tuple[list[Scope], tuple[Value, Place | None]]:
-    """Split a tenant's rows into as many partitions as one transaction may list."""
+    """Split a tenant's remaining rows into partitions, up to count and time limits. Return them and a resume cursor."""
     found, until = list[Scope](), time.monotonic() + LISTS_S
     for piece in islice(rows.pieces(db, rest), BORDERS):
         found.append(piece)

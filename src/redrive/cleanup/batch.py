@@ -37,7 +37,7 @@ _RECEIPT: Final = sa.insert(RECEIPT)
 
 
 class Result(enum.StrEnum):
-    """How a partition ended. All but the first end its delivery as ``no_op``."""
+    """The outcome of one sweep partition. For every outcome except ``DONE``, the partition's job ends as ``no_op``."""
 
     DONE = "done"
     """Every removable row was removed."""
@@ -148,9 +148,10 @@ def take(
 
 
 def _guard(db: Connection, rows: Rows, part: Any) -> int | None:
-    """Wait for uncommitted holds, make later ones wait for this batch, and return the tenant's hold version.
+    """Lock the tenant's legal holds against changes during this batch, and return the counter of changes to them.
 
-    Raises :class:`ConfigError` if a table lacks its guard triggers.
+    Waits for uncommitted holds first. Returns None if the policy has no hold table. Raises :class:`ConfigError` if a
+    table lacks its guard triggers.
     """
     for tenant in spellings(part.tenant):
         share_guard(db, part.sweep, tenant)
@@ -159,7 +160,7 @@ def _guard(db: Connection, rows: Rows, part: Any) -> int | None:
 
 
 def _blocked(part: Any, left: Counts) -> dict[str, Any]:
-    """Return the changes that record a partition's blocked rows."""
+    """Return the partition column updates that record how many expired rows must stay because of related rows."""
     if not left.blocked and "blocked" not in part.bounds:
         return {}
     problem = ", ".join(f"{count:,} blocked by {table}" for table, count in left.blocked_by.items())
@@ -265,7 +266,7 @@ def _receipt(db: Connection, part: Any, removed: Removed, facts: dict[str, Any])
 
 
 def _mine(db: Connection, delivery: str, fence: int) -> Any:
-    """Lock and return the partition, unless a later attempt has begun."""
+    """Lock and return a delivery's sweep partition. Raises :class:`LeaseLost` if a later attempt has taken it over."""
     found = db.execute(_PARTITION, {"mine": delivery}).one_or_none()
     if found is None:
         raise NoPartition
@@ -281,9 +282,10 @@ def _end(db: Connection, part: Any, now: int, result: Result, by: dict[str, Any]
 
 
 def _leave(db: Connection, part: Any, now: int, by: dict[str, Any]) -> Batch:
-    """Leave a partition to workers that have the sweep's policy, as some do during a rolling deployment.
+    """Postpone a partition because this worker's policy differs from the one that the sweep began with.
 
-    If none appears for hours, end the partition. The next sweep covers its rows.
+    During a rolling deployment, another worker may have a matching policy. If none appears for hours, end the
+    partition. The next sweep covers its rows.
     """
     since = part.differs_at or now
     wait_us = left_to_others(since, now)
@@ -294,7 +296,10 @@ def _leave(db: Connection, part: Any, now: int, by: dict[str, Any]) -> Batch:
 
 
 def left_to_others(since: int, now: int) -> int | None:
-    """Return the next delay for a delivery first postponed at ``since``, or None once the time is used up."""
+    """Return the microseconds to postpone a delivery so that another worker can run it, or None to stop waiting.
+
+    The delay grows with the time after ``since``, when the delivery was first postponed.
+    """
     left = since + LEFT_US - now
     return max(MINUTE, min(now - since, left)) if left > 0 else None
 

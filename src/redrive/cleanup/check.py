@@ -114,7 +114,7 @@ def _references(graph: Graph) -> Iterator[Problem]:
 
 
 def _unblock(reference: Reference) -> str | None:
-    """Suggest how to stop a reference from keeping rows."""
+    """Suggest a schema or policy change that lets a sweep delete rows that another table still refers to."""
     link = reference.link
     if reference.is_hold:
         return "use ON DELETE SET NULL, so that a released hold no longer keeps its row"
@@ -157,7 +157,7 @@ def _columns(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
 
 
 def _releases(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
-    """Report release times that are unreadable or ambiguous."""
+    """Report values in the legal hold table's ``released`` column that cannot be parsed or have no time zone."""
     holds = policy.holds
     if holds is None or holds.released is None:
         return

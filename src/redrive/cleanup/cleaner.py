@@ -65,7 +65,7 @@ class Undone(Exception):
 
 
 def not_here(ledger: Ledger, context: Context, error: Retry, why: str) -> Retry:
-    """Return the exception that leaves a delivery to another application on the same ledger.
+    """Return the exception that postpones a delivery that this application cannot run, so that another one can.
 
     For about four hours the delivery is postponed, which does not count as an attempt. After that it fails with
     ``error`` and eventually becomes a dead letter.

@@ -68,7 +68,7 @@ def table_of(name: str, types: Types) -> sa.TableClause:
 
 
 def is_typed(column: ColumnElement[Any]) -> bool:
-    """Return whether a column has a type, which means that it belongs to PostgreSQL."""
+    """Return whether a column has a SQLAlchemy type. Only PostgreSQL columns do, so this identifies the dialect."""
     return not isinstance(column.type, NullType)
 
 
@@ -109,7 +109,10 @@ def equal(one: ColumnElement[Any], other: ColumnElement[Any]) -> ColumnElement[b
 
 
 def condition(sql: str | None) -> ColumnElement[bool]:
-    """Embed a ``where`` option, which defaults to true. Its table must be alone in the innermost FROM clause."""
+    """Convert the raw SQL of a policy's ``where`` option to a SQLAlchemy condition. None becomes true.
+
+    The table that the SQL refers to must be the only one in the innermost FROM clause.
+    """
     return sa.true() if sql is None else sa.literal_column(f"({sql}\n)")  # the newline ends a trailing comment
 
 

@@ -25,7 +25,7 @@ AS_OF: Final = sa.bindparam("1as_of", type_=sa.BigInteger())
 
 
 class Conditions:
-    """The reasons for which an expired row of the swept table must stay. No test is ever NULL."""
+    """SQL conditions that keep an expired row from being deleted, such as legal holds. They never evaluate to NULL."""
 
     def __init__(self, graph: Graph) -> None:
         self._graph = graph
@@ -67,7 +67,10 @@ class Conditions:
                 self.blocked.append((reference.link.table, test))
 
     def _retained(self, node: Node, row: FromClause) -> Test:
-        """Test whether a child's own policies keep it: none selects it, or one that does has not expired it."""
+        """Build the SQL condition that a child row must be kept under its own table's retention policies.
+
+        It is true if no such policy selects the row, or if the row has not expired under one that does.
+        """
         tests = [unless(or_(*(condition(one.policy.where) for one in node.retentions)))]
         for one in node.retentions:
             policy, age = one.policy, row.c[one.policy.age]
@@ -77,7 +80,7 @@ class Conditions:
         return or_(*tests)
 
     def _referenced(self, reference: Reference, row: FromClause) -> Test:
-        """Test whether a row is referred to by a row that is not deleted with the same root."""
+        """Build the SQL condition that ``row`` is referenced by another row that would not be deleted along with it."""
         table = self._graph.table(reference.link.table)
         wheres = {node: node.path[-1].where for node in reference.unless if node.path and node.path[-1].where}
         labels = {
@@ -99,7 +102,7 @@ class Conditions:
     # Paths from the root to a node
 
     def _descend(self, top: FromClause, links: Sequence[Link]) -> tuple[list[FromClause], list[Test]]:
-        """Return ``top`` and the tables below it, with their join conditions."""
+        """Follow ``links`` from table ``top`` to its descendants, and return the tables and their join conditions."""
         tables, joins = [top], []
         for link in links:
             tables.append(filtered(self._graph.table(link.table), condition(link.where)))
@@ -112,7 +115,10 @@ class Conditions:
         return sa.exists(_fenced(sa.select(1).where(*tests).correlate_except(*tables[1:])))
 
     def _any_descendant(self, node: Node, row: FromClause, test: Test) -> Test:
-        """Turn a test on a node's row into a test on the root row."""
+        """Build the SQL condition that a swept row has a descendant in ``node``'s table that satisfies ``test``.
+
+        If ``node`` is the swept table itself, return ``test`` unchanged.
+        """
         if not node.path:
             return test
         *upper, link = node.path
@@ -128,7 +134,10 @@ class Conditions:
         return self._below_root(tables, *joins, _joined(node.path[-1], row, tables[-1]))
 
     def under(self, node: Node, row: FromClause, roots: Test) -> Test:
-        """Test whether a row is linked to a root row that matches ``roots``. The node's ``where`` is not applied."""
+        """Build the SQL condition that ``row`` descends from a row of the swept table that satisfies ``roots``.
+
+        The ``where`` option of ``node`` itself is not applied.
+        """
         *upper, link = node.path
         top = sa.select(*(self.table.c[name] for name in node.path[0].referred)).where(roots).correlate(None)
         tables, joins = self._descend(top.subquery(), upper)
@@ -147,7 +156,11 @@ class Conditions:
         return tables, list(map(_joined, path.links, [row, *tables], tables))
 
     def tenant_of(self, row: FromClause, path: TenantPath | None, *, fold: bool = False) -> ColumnElement[Any]:
-        """Return the tenant at the end of a path, or the batch's tenant if there is no path."""
+        """Build the SQL expression for a row's tenant, following the foreign keys in ``path``.
+
+        Without a path, use the tenant of the current batch. ``fold`` normalises the result and converts it to lower
+        case.
+        """
         tables, joins = ([], []) if path is None else self._ascend(row, path)
         tenant = self.tenant if path is None else [row, *tables][-1].c[path.column]
         if fold:  # folding repeats its argument, so it belongs inside the subquery
@@ -169,7 +182,10 @@ class Conditions:
     def cutoff(
         self, periods: Tenants | None, tenant: ColumnElement[Any], default: ColumnElement[int]
     ) -> ColumnElement[int]:
-        """Return a tenant's cutoff: ``default`` if it has no period, and 0 if its period is unusable."""
+        """Build the SQL expression for the time before which a tenant's rows have expired.
+
+        It is ``default`` if the tenant has no retention period of its own, and 0 if that period is invalid.
+        """
         if periods is None or periods.keep is None:
             return default
         tenants = self._graph.table(periods.table).alias()
@@ -195,7 +211,7 @@ def among(pairs: Sequence[tuple[ColumnElement[Any], ColumnElement[Any]]], *where
 
 
 def _fenced(query: Any) -> Any:
-    """Have a subquery planned on its own.
+    """Add ``OFFSET 0`` to a subquery, so that PostgreSQL plans it separately from the outer query.
 
     Once PostgreSQL merges it into a semi-join or anti-join, planning time grows exponentially with its tables.
     """

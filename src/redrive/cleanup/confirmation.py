@@ -25,7 +25,7 @@ def pending(db: Connection, policy: RetentionPolicy, sweep: str) -> Any:
 
 
 def grant(db: Connection, policy: RetentionPolicy, sweep: str) -> None:
-    """Allow a waiting sweep to be admitted. Raises :class:`Conflict` if it was cancelled in the meantime."""
+    """Let a sweep that awaits an operator's confirmation start. Raises :class:`Conflict` if it was cancelled."""
     stop_batches(db, sweep)
     pending(db, policy, sweep)
     db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(cancelled_at=None, cancelled_why=None))

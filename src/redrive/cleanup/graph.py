@@ -47,7 +47,7 @@ class TenantPath:
 
 @dataclass(frozen=True, slots=True)
 class Protection:
-    """A hold source that applies to a node's rows."""
+    """A legal hold table or on-row hold that protects the rows of one table in a sweep."""
 
     holds: Holds | RowHold
     names: tuple[str, ...]
@@ -155,7 +155,10 @@ class Graph:
 
     @cached_property
     def locked_nodes(self) -> list[Node]:
-        """The nodes below the root in which a concurrent change could make a deletion wrong, parents first."""
+        """The descendant tables whose rows a batch must lock, parents first.
+
+        A concurrent change to these rows, such as a new legal hold, could make the deletion wrong.
+        """
         exempt = {other for node in self.nodes for one in node.references for other in one.unless}
         return [
             node
@@ -164,7 +167,7 @@ class Graph:
         ]
 
     def tenant_paths(self, node: Node) -> list[TenantPath]:
-        """Return the paths by which conditions on a node look up tenants."""
+        """Return the foreign-key paths by which a batch looks up the tenant of a row in ``node``'s table."""
         paths = [one.tenant for one in node.protections] + [one.tenant for one in node.retentions]
         return [path for path in dict.fromkeys(paths if node.path else [self.tenant, *paths]) if path]
 
@@ -203,7 +206,9 @@ class Graph:
 
     @cached_property
     def subject(self) -> str:
-        """The description of the sweep's scope that is stored when it starts, including holds found through the schema.
+        """A description of the policy's table, action and legal holds, stored with a sweep to detect policy changes.
+
+        Unlike :attr:`RetentionPolicy.subject`, it includes the holds that were found by inspecting the schema.
         """
         policy = self.policy
         shared = (*policy.others, *policy.child_sources)
@@ -212,7 +217,10 @@ class Graph:
         return "; ".join([policy.subject, *sorted(self._hold_terms - mentioned)])
 
     def may_do(self, subject: str) -> bool:
-        """Return whether this policy may continue a sweep: it has the same scope, and all the original hold sources."""
+        """Return whether this policy may continue a sweep that began under the policy description ``subject``.
+
+        The policy must select the same rows for the same action, and still respect all of the original hold sources.
+        """
         reflected = {term for term in subject.split("; ") if term.startswith(REFLECTED)}
         return self.policy.may_do(subject) and reflected <= self._hold_terms
 

@@ -106,7 +106,7 @@ def _misses(db: Connection, rows: Rows, holds: Holds, protection: Protection) ->
 
 
 def _free_row(db: Connection, rows: Rows) -> tuple[Scope, Key] | None:
-    """Find a row that is neither held nor blocked."""
+    """Find a row on which to test a legal hold: one that no hold or related row already protects from deletion."""
     db.execute(*rows.see(Scope(_NOBODY, _FAR), limit=1)).all()  # validates the statement even if the table is empty
     for tenant, *_ in db.execute(*rows.tenants(None, _FAR, _TENANTS)).all():
         scope = Scope(tenant, _FAR)

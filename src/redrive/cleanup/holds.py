@@ -68,7 +68,10 @@ def is_open(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]
 
 
 def applies_to(holds: Holds, cases: sa.FromClause, tenant: ColumnElement[Any]) -> ColumnElement[bool]:
-    """Test whether a hold applies to a folded tenant. It does if either tenant is NULL."""
+    """Build the SQL condition that a legal hold applies to ``tenant``, which must be normalised and in lower case.
+
+    The condition is also true if either ``tenant`` or the hold's tenant is NULL.
+    """
     return sa.true() if holds.tenant is None else unless(folded(cases.c[holds.tenant]) != tenant)
 
 

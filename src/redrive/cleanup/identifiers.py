@@ -32,12 +32,12 @@ def may_be_uuid(value: ColumnElement[Any]) -> ColumnElement[bool]:
 
 
 def folded(tenant: ColumnElement[Any]) -> ColumnElement[Any]:
-    """Normalise a tenant and ignore its case, as the guard does."""
+    """Build the SQL expression for a tenant ID as normalised lower-case text, since tenant locks also ignore case."""
     return func.lower(normalised(tenant))
 
 
 def spellings(tenant: str) -> list[str]:
-    """Return the names under which a writer may lock a tenant: a UUID can be written in several ways."""
+    """Return the common notations of a tenant ID that is a UUID, so that a batch can lock the tenant under each one."""
     try:
         value = UUID(tenant)
     except ValueError:

@@ -72,7 +72,7 @@ def check_children(keys: ForeignKeys, policy: RetentionPolicy) -> None:
 
 
 def keeping_cases(keys: ForeignKeys, policy: RetentionPolicy) -> dict[Holds, ForeignKey]:
-    """Return the hold sources whose foreign key keeps a row after the hold is released, each with that key."""
+    """Map each legal hold table to its foreign key, if that key prevents a row's deletion even after the hold ends."""
     return {
         source.holds: key
         for source in (policy.sources if policy.deletes and policy.function is None else policy.child_sources)
@@ -118,7 +118,7 @@ def _columns(one: RetentionPolicy | HoldSource) -> Iterator[tuple[str, Iterable[
 
 
 def unheld(source: HoldSource, rows: sa.TableClause, schema: Schema | Graph) -> ColumnElement[bool]:
-    """Test whether a row is free of a hold table's holds. The tenant is the parameter ``1tenant``."""
+    """Build the SQL condition that no open legal hold in ``source`` protects a row. Bind the tenant as ``1tenant``."""
     holds, named = source.holds, source.named
     if not (isinstance(holds, Holds) and isinstance(holds.object, str) and isinstance(named, str)):
         raise TypeError("unheld() needs a hold table with one object column; use Rows.conditions.free instead")

@@ -95,7 +95,10 @@ def _mismatch(link: Link, candidates: Sequence[ForeignKey], alternative: str = "
 
 
 def tenant_path(catalog: Catalog, policy: RetentionPolicy, path: Sequence[Link] = ()) -> TenantPath | None:
-    """Return the path to the tenant from a policy's table, or from the child at the end of ``path``."""
+    """Return the foreign keys that lead from a policy's table to its tenant column, or None if it has no tenants.
+
+    If ``path`` is given, start from the child table at its end.
+    """
     if policy.tenant is None:
         return None
     via = policy.tenant if isinstance(policy.tenant, Via) else Via((), policy.tenant)

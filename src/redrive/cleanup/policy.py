@@ -90,7 +90,10 @@ class Via:
 
 @dataclass(frozen=True, slots=True)
 class HoldSource:
-    """One policy's holds on its table, as recorded in the version and subject of policies that share the table."""
+    """A legal hold definition from one policy, which other policies that remove rows of that table must also respect.
+
+    It is part of those policies' ``version`` and ``subject``.
+    """
 
     table: str
     key: Columns
@@ -209,7 +212,7 @@ class RetentionPolicy:
 
     @property
     def source(self) -> HoldSource | None:
-        """The source for ``holds``, if there is a hold table."""
+        """The policy's legal hold table (``holds``) as a :class:`HoldSource`, or None if it has none."""
         return None if self.holds is None else _sources(self)[0]
 
     @property
@@ -244,7 +247,7 @@ class RetentionPolicy:
 
     @property
     def subject(self) -> str:
-        """The rows and the action that a sweep is authorised for, recorded when it begins.
+        """A description of the policy's table, legal holds and action, stored with a sweep to detect policy changes.
 
         The table, its holds and the action come first, followed by the holds on children, separated by semicolons.
         The retention period is left out because it may be lengthened during a sweep.
@@ -266,9 +269,10 @@ class RetentionPolicy:
         return "; ".join([" ".join(about), *sorted(held)])
 
     def may_do(self, subject: str) -> bool:
-        """Return whether this policy matches a sweep's ``subject``, or differs only by more holds on children.
+        """Return whether this policy may continue a sweep that began under the policy description ``subject``.
 
-        Terms that depend on the schema are left to :meth:`redrive.cleanup.graph.Graph.may_do`.
+        The descriptions must match, except that this policy may have additional legal holds on child tables. Terms that
+        depend on the schema are left to :meth:`redrive.cleanup.graph.Graph.may_do`.
         """
         (began, *held), (now, *known) = subject.split("; "), self.subject.split("; ")
         held = [term for term in held if not term.startswith(REFLECTED)]
@@ -276,7 +280,7 @@ class RetentionPolicy:
 
 
 def terms(options: Holds | RowHold | Tenants) -> str:
-    """Format a group of options for a sweep's subject."""
+    """Format options as ``name=value`` pairs for the policy description that is stored with a sweep."""
     return _escaped(" ".join(f"{name}={value}" for name, value in asdict(options).items() if value is not None))
 
 
@@ -285,7 +289,10 @@ def _escaped(text: str) -> str:
 
 
 def with_shared_sources(policies: Mapping[str, RetentionPolicy]) -> dict[str, RetentionPolicy]:
-    """Return the policies with ``peers``, ``others`` and their children's ``sources`` filled in."""
+    """Return copies of the policies that also respect the legal holds that the others declare on the same tables.
+
+    This fills in ``peers``, ``others`` and each child's ``sources``.
+    """
     alone = {name: _with_peers(policy, ()) for name, policy in policies.items()}
     return {
         name: _with_peers(policy, tuple(peer for other, peer in alone.items() if other != name))

@@ -38,7 +38,7 @@ def missing(db: Connection, needs: Iterable[Need]) -> list[Problem]:
 
 
 def to_resolve(owner: RetentionPolicy | Child) -> Iterator[Need]:
-    """Yield the privileges on the tables that a policy names, without which its graph may be impossible to build."""
+    """Yield the SELECT privileges needed to inspect a policy's table, its legal hold tables and its child tables."""
     yield Need(owner.table, "SELECT", "find expired rows")
     for holds in owner.holds if isinstance(owner, Child) else owner.all_holds:
         if isinstance(holds, Holds):

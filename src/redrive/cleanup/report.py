@@ -81,7 +81,7 @@ class SweepView(Record):
 
     @property
     def is_whole(self) -> bool:
-        """Whether the sweep is complete, so that ``held`` and ``narrowed`` account for every row that it left."""
+        """Whether the sweep finished and left only rows under a legal hold or a lengthened retention period."""
         return self.ended_at is not None and self.cancelled_at is None and not self.disabled and not self.blocked
 
     @property
@@ -142,7 +142,7 @@ def row_of(db: Connection, sweep: str) -> Any:
 
 
 def awaits_confirmation(row: Any) -> bool:
-    """Return whether ``max_share`` stopped a sweep.
+    """Return whether a sweep awaits confirmation because it would remove more of a table than ``max_share`` allows.
 
     This is stored as a cancellation without an actor, which needs no new column and stops workers of older releases.
     """
@@ -150,7 +150,7 @@ def awaits_confirmation(row: Any) -> bool:
 
 
 def view(db: Connection, row: Any) -> SweepView:
-    """Build a sweep's view from its row and the totals of its partitions."""
+    """Summarise a sweep's current state from its database row and the totals of its partitions."""
     part = PARTITION.c
     columns = (part.deleted, part.children, part.held, part.narrowed, BLOCKED)
     sums = [sa.func.coalesce(sa.func.sum(column), 0) for column in columns]

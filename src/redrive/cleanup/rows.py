@@ -36,9 +36,10 @@ Asked = tuple[Any, dict[str, Any]]
 
 
 def built_once(build: Callable[[Rows, Scope], Any]) -> Callable[..., Asked]:
-    """Cache a statement for each shape of scope, and return it together with its parameters.
+    """Decorate a SQL statement builder so that it caches the statement and returns it with its bind parameters.
 
-    Building a statement takes SQLAlchemy longer than running it on a small partition takes the database.
+    One statement is cached for each combination of optional :class:`Scope` bounds. Building a statement takes
+    SQLAlchemy longer than running it on a small partition takes the database.
     """
 
     @wraps(build)
@@ -77,7 +78,7 @@ class Rows:
 
     @built_once
     def choose(self, scope: Scope) -> Any:
-        """Lock the next removable rows, and select their positions."""
+        """Build the SELECT that locks the next removable rows and returns each one's timestamp and key."""
         return _locked(self._next(scope))
 
     @built_once
@@ -137,7 +138,11 @@ class Rows:
 
     @cached_property
     def _confirmed(self) -> Test:
-        """The locked ``keys``. Without a foreign key a protected child can appear at any time, so check again."""
+        """The SQL condition that matches the rows in the ``keys`` parameter, which the batch has locked for removal.
+
+        On PostgreSQL, a child table without a foreign key can gain a protected row despite the lock. In that case the
+        condition also checks again that each row is removable.
+        """
         if self.graph.is_postgres and any(not link.enforced for node in self.graph.locked_nodes for link in node.path):
             return and_(self.among_keys, self.conditions.free)
         return self.among_keys
@@ -232,7 +237,10 @@ class Rows:
         return sa.select(self._cutoff(self.conditions.tenant))
 
     def period_bounds(self, db: Connection, tenant: Value, cutoff_at: int) -> dict[str, int]:
-        """Return the bounds that record a tenant's period at admission, so that shortening it cannot widen a sweep."""
+        """Return the times to store with a new partition that fix the tenant's cutoff.
+
+        Shortening the tenant's retention period later then cannot make this sweep delete more rows.
+        """
         bounds = {"as_of": cutoff_at + self.policy.keep_us}
         if self.policy.periods is not None:
             bounds["cutoff_at"] = db.execute(*self.tenant_cutoff(Scope(tenant, cutoff_at))).scalar_one()
@@ -273,7 +281,7 @@ class Rows:
 
     @built_once
     def named(self, scope: Scope) -> Any:
-        """Select each tenant in ``keys``, its spelling in the table, and whether it exceeds one partition."""
+        """Select each tenant ID in ``keys``, its stored form, and whether its expired rows need several partitions."""
         named = self._listed()
         if self.graph.tenant is None:
             return sa.select(named, sa.literal(ALL_ROWS), self._volume(sa.null())[1])

@@ -28,7 +28,7 @@ def read_schema(db: Connection, policy: RetentionPolicy) -> Graph:
 
 
 def guarded_tables(db: Connection, policy: RetentionPolicy) -> list[Holds]:
-    """Return the tables that need guard triggers.
+    """Return the legal hold and retention period tables that need a trigger to make writes wait for a running batch.
 
     If the policy does not fit the schema, return the hold tables that it declares. ``retention check`` reports the
     fault, which must not prevent the installation for other policies.
@@ -40,7 +40,7 @@ def guarded_tables(db: Connection, policy: RetentionPolicy) -> list[Holds]:
 
 
 class _Declaration(NamedTuple):
-    """A hold source that a policy declares on its table, or on the last child of ``lineage``."""
+    """A legal hold definition from a policy, for its own table or the child table at the end of ``lineage``."""
 
     policy: RetentionPolicy
     lineage: tuple[Child, ...]
@@ -139,10 +139,11 @@ class _Builder:
             node.references.append(Reference(Link(node.table, referred, node.table, referred)))
 
     def _incoming_keys(self, node: Node) -> Iterator[ForeignKey]:
-        """Yield the foreign keys to a node, extending a partition's blocking key to the whole partitioned table.
+        """Yield the foreign keys that refer to ``node``'s table.
 
-        Keys declared per partition are often missing from the newest partitions, whose rows would be orphaned.
-        Partitions remain separate if one of them is a declared child or has an ON DELETE action.
+        A RESTRICT or NO ACTION key on one table partition is treated as a key of the whole partitioned table. Keys
+        declared per partition are often missing from the newest partitions, whose rows would be orphaned. Partitions
+        remain separate if one of them is a declared child or has an ON DELETE action.
         """
         catalog = self._catalog
         keys = catalog.to(node.table)
@@ -233,14 +234,20 @@ class _Builder:
         return Retention(policy, self._other_tenant(node, policy) if policy.periods else None)
 
     def _other_tenant(self, node: Node, policy: RetentionPolicy, path: Sequence[Link] = ()) -> TenantPath | None:
-        """Return the path by which a policy finds a node's tenant, unless it leads to the batch's tenant."""
+        """Return the foreign-key path by which ``policy`` finds the tenant of a row in ``node``'s table.
+
+        Return None if the policy being swept uses the same path, because the row then belongs to the batch's tenant.
+        """
         theirs = tenant_path(self._catalog, policy, path)
         ours = self._tenant and TenantPath((*reversed(node.path), *self._tenant.links), self._tenant.column)
         return None if theirs == ours else theirs
 
 
 def _named_by(holds: Holds, key: tuple[str, ...], policy: RetentionPolicy) -> tuple[str, ...]:
-    """Return the default for ``holds.names``: the key, without its age and tenant columns if ``object`` is shorter."""
+    """Return the columns by which legal holds identify a row when ``holds.names`` is not set.
+
+    These are the key columns. While they outnumber ``holds.object``, the age and then the tenant column is dropped.
+    """
     for implied in (policy.age, policy.tenant):
         if len(key) > len(as_tuple(holds.object)):
             key = tuple(name for name in key if name != implied)

@@ -16,7 +16,10 @@ ALL_ROWS: Final = "all"
 
 @dataclass(frozen=True, slots=True)
 class Scope:
-    """One tenant's rows with ``since_at <= age < cutoff_at`` and ``after < place <= upto``."""
+    """A range of one tenant's rows, bounded by timestamp (``age``) and by position in sweep order (``place``).
+
+    A row is in the range if ``since_at <= age < cutoff_at`` and ``after < place <= upto``.
+    """
 
     tenant: Value
     cutoff_at: int

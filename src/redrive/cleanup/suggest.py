@@ -169,7 +169,7 @@ class _Draft:
         return source
 
     def _children(self, *path: str) -> Iterator[dict[str, Any]]:
-        """Yield the ``children`` entries without which references would block the last table in the path."""
+        """Yield a ``children`` entry for each table whose foreign keys would block deleting rows from ``path[-1]``."""
         catalog, seen = self._catalog, set()
         for key in catalog.to(path[-1]) if len(path) <= _DEPTH else ():
             table = self._whole(key.table)

@@ -106,7 +106,7 @@ class Sweeps:
         return self._policies[name]
 
     def _rule(self, name: str) -> RetentionPolicy:
-        """Return a policy, refusing the ledger's own retention."""
+        """Return a cleanup policy by name. Raises :class:`InvalidInput` for the name reserved for ledger retention."""
         if name == OWN_RETENTION:
             raise InvalidInput(
                 "the ledger's own retention is not a cleanup policy",
@@ -296,7 +296,7 @@ class Sweeps:
 
     @staticmethod
     def _reopen(db: sa.Connection, sweep: Any, last: int) -> int | None:
-        """Reopen the next page of cancelled or disabled partitions with new deliveries, and return the last number.
+        """Reset the next page of cancelled or disabled partitions to run as new jobs, and return the last one's number.
 
         If none follow ``last``, mark the sweep for readmission and return None.
         """
@@ -447,12 +447,15 @@ class Sweeps:
 
 
 def _install(policies: Sequence[RetentionPolicy], db: sa.Connection) -> None:
-    """Create redrive's tables, and triggers on every table that the policies guard."""
+    """Create redrive's tables, and the triggers on the policies' legal hold and retention period tables."""
     install(db, dict.fromkeys(guard for policy in policies for guard in guarded_tables(db, policy)))
 
 
 def _undivided(policy: RetentionPolicy) -> RetentionPolicy:
-    """Drop ``divide`` for counting, because applications can rely on one call per sweep."""
+    """Return the policy without its custom partitioning function (``divide``), so that counting rows does not call it.
+
+    Applications can rely on one call of that function per sweep.
+    """
     return replace(policy, divide=None)
 
 

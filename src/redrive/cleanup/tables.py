@@ -133,7 +133,7 @@ def statement(name: str, dialect: Dialect = "postgres") -> sa.TextClause:
 
 
 def install(db: Connection, holds: Iterable[Holds]) -> None:
-    """Create any missing tables, columns and guard triggers."""
+    """Create redrive's missing tables and columns, and the triggers that make legal hold changes wait for a batch."""
     dialect = dialect_of(db)
     if dialect == "postgres":
         db.execute(sa.select(sa.func.pg_advisory_xact_lock(_INSTALLING)))
@@ -219,14 +219,14 @@ def own_time(db: Connection) -> int:
 
 
 def check_holds(db: Connection, holds: Holds) -> None:
-    """Raise :class:`ConfigError` if the hold table is a view: writes to its base tables would bypass the guard."""
+    """Raise :class:`ConfigError` if the legal hold table is a view, since base table writes would bypass triggers."""
     schema, table = split_name(holds.table)
     if table in sa.inspect(db).get_view_names(schema):
         raise ConfigError(f"{holds.table} is a view", param="holds", hint="name the table that holds are written to")
 
 
 def _count(db: Connection, holds: Holds) -> None:
-    """Initialise each tenant's hold version from its existing holds."""
+    """Initialise each tenant's counter of legal hold changes to its number of existing holds."""
     schema, table = split_name(holds.table)
     named = sa.table(quoted_name(table, True), schema=schema)
     of = sa.literal(EVERY_TENANT) if holds.tenant is None else sa.column(quoted_name(holds.tenant, True))

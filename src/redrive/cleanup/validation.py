@@ -77,7 +77,10 @@ def check_condition(catalog: Catalog, table: str, where: str | None) -> None:
 
 
 def check_tenant(catalog: Catalog, table: str, column: str) -> None:
-    """Check a tenant column. The guard locks tenants by name, so equal names may differ only in case."""
+    """Raise :class:`ConfigError` unless the tenant column exists and has a supported type and collation.
+
+    Tenants are locked by name, so two names that the database considers equal may differ only in case.
+    """
     check_columns(catalog, table, column, allowed=_TENANT)
     if catalog.is_postgres and column in catalog.db.scalars(statement("loose_columns"), {"name": quoted(table)}).all():
         what = f"{table}.{column} cannot be used: its collation is nondeterministic"
@@ -157,7 +160,7 @@ def check_hold_table(catalog: Catalog, table: str, holds: Holds, names: tuple[st
 
 
 def _check_default_names(catalog: Catalog, table: str, holds: Holds, names: tuple[str, ...]) -> None:
-    """Refuse to match holds by the key if their foreign key shows that they identify rows by other columns."""
+    """Raise :class:`ConfigError` if a foreign key shows that legal holds refer to columns other than ``names``."""
     objects, candidates = as_tuple(holds.object), []
     for key in catalog.of(holds.table):
         if set(objects) <= set(key.columns):

@@ -58,7 +58,7 @@ _COMMANDS: Final[Mapping[Rule, Callable[[Target, Delivery], str]]] = {
 
 
 def advised(suspect: Suspect, to: Target) -> Suspect:
-    """Return the suspect with a suggested command on each finding that has one."""
+    """Return a copy of ``suspect`` in which each finding has a suggested CLI command, if its rule defines one."""
 
     def told(finding: Finding) -> Finding:
         command = _COMMANDS.get(finding.rule)

@@ -49,7 +49,7 @@ def parsed(value: Any) -> Any:
 
 
 def step(value: object, place: str) -> Step:
-    """Map a status word or HTTP status to a step. Raises :class:`InvalidInput` for an unknown word."""
+    """Parse a status word or HTTP status into a job's lifecycle step. Raises :class:`InvalidInput` if it is unknown."""
     word = re.sub(r"[\W_]+", "", str(value)).lower()
     if re.fullmatch(r"[1-5]\d\d", word):
         return Step.DELIVERED if word[0] == "2" else Step.FAILED

@@ -16,7 +16,7 @@ from redrive.ledger.times import iso
 
 @dataclass(frozen=True, slots=True)
 class Suspect:
-    """A set of findings and the delivery that illustrates them best."""
+    """The problems that the doctor found in a group of similar deliveries, with one delivery as the example."""
 
     findings: tuple[Finding, ...]
     delivery: Delivery

@@ -26,7 +26,7 @@ _KINDS: Final = 5
 
 
 class Opened(enum.StrEnum):
-    """The reason a budget was started."""
+    """The reason why a delivery started a new series of attempts, such as a replay or a new job ID."""
 
     FIRST = "first"
     NEW_ID = "new_id"
@@ -36,7 +36,7 @@ class Opened(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Budget:
-    """A series of attempts numbered from 1."""
+    """One job's series of attempts under a single retry budget, numbered from 1."""
 
     job: str
     opened: Opened
@@ -132,7 +132,10 @@ def deliveries(entries: Iterable[Entry]) -> tuple[list[Delivery], bool]:
 
 
 def _merged(groups: Iterable[list[_Job]]) -> Iterator[list[_Job]]:
-    """Merge groups that follow each other's failures and whose names differ only in a time or random part."""
+    """Merge groups of jobs that appear to be the same work, enqueued again under a new ID after each failure.
+
+    Candidates have the same destination and payload. Timestamps and random parts of their IDs are ignored.
+    """
     families: dict[tuple[str, ...], list[list[_Job]]] = defaultdict(list)
     for group in groups:
         job = group[0]
@@ -172,7 +175,7 @@ def _repeats(job: _Job, parent: _Job) -> bool:
 
 
 def _succeed_each_other(jobs: Sequence[_Job], overlapping: bool) -> bool:
-    """Return whether most jobs started after the failure of a predecessor that never succeeded."""
+    """Return whether the jobs form a chain of retries: at least half follow a job that failed and never succeeded."""
     successions = sum(
         not before.delivered and before.failed_by(job.at) and (overlapping or before.ended_at <= job.at)
         for before, job in itertools.pairwise(jobs)

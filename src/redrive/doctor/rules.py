@@ -73,7 +73,7 @@ class Finding:
 
 
 def limit_of(delivery: Delivery) -> int:
-    """Return the attempt limit per budget: the stated limit, or else the highest attempt number."""
+    """Return a delivery's maximum attempts: the limit stated in the log, or else the highest attempt number seen."""
     stated = max((budget.allowed or 0 for budget in delivery.budgets), default=0)
     return stated or max(budget.highest for budget in delivery.budgets) or UNSTATED
 
@@ -179,7 +179,7 @@ def findings_of_destinations(deliveries: Sequence[Delivery]) -> Iterator[tuple[l
 
 
 def shows_successes(deliveries: Iterable[Delivery]) -> bool:
-    """Return whether any retry succeeded. If none did, the log may hold only failures, as a dead set does."""
+    """Return whether any retry succeeded. If none did, the log may be a dead-letter export that omits successes."""
     return any(delivery.delivered and delivery.attempts > 1 for delivery in deliveries)
 
 

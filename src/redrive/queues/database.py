@@ -75,7 +75,7 @@ class DatabaseMechanism:
         return claimed
 
     async def wait(self, routes: Sequence[tuple[str, int]], timeout_s: float) -> None:
-        """Return when there may be work for ``routes``, or after ``timeout_s``.
+        """Wait until there may be work for the handlers in ``routes``, or for ``timeout_s`` seconds.
 
         Other commits, including this worker's outcomes and heartbeats, trigger a read-only check. An idle worker
         therefore writes only heartbeats and one empty claim per ``timeout_s``. Deliveries that were due but could not

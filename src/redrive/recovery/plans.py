@@ -419,7 +419,7 @@ def _freeze(tx: Tx, now: int, *, number: int, letters: Sequence[tuple[int, int, 
 
 
 def _letter(tx: Tx, number: int, delivery: str) -> int:
-    """Return the plan's dead letter number for the delivery in a cursor, or 0 for the first page."""
+    """Convert the delivery ID in a pagination cursor to its dead letter's number, or return 0 for the first page."""
     if not delivery:
         return 0
     try:

@@ -154,7 +154,7 @@ class Releases:
         return self._ledger.transact_sync(operation, "operator")
 
     def _take_back(self, stopped: Mapping[str, set[int]]) -> None:
-        """Withdraw deliveries that were locked when their replay stopped and that a worker then returned unstarted.
+        """Finish stopping replays by withdrawing the unstarted deliveries that were locked on the first try.
 
         Gives up after one second, because a longer lock means that the handler has started.
         """

@@ -103,7 +103,7 @@ def _conclude(tx: Tx, now: int, view: RedriveView, progress: Progress, lately: P
 
 
 def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[tuple[int, int, int]]) -> int:
-    """Requeue each still eligible dead letter as its delivery's next generation, and return the count."""
+    """Requeue each dead letter that can still be replayed, with a new retry budget, and return the count."""
     standing = {(one.letter, one.seq): one for one in redrives.lock_letters(tx, [letter for letter, _, _ in rows])}
     # A halted replay keeps its claim on unsent deliveries. Between two running replays, the older one wins.
     elsewhere = {

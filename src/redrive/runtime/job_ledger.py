@@ -36,7 +36,7 @@ class Effects:
         return await self._ledger().read(lambda tx: bool(tx.rows(sql("attempt_find"), (lease.seq, lease.fence))))
 
     def stopped(self, lease: Lease) -> bool:
-        """Return whether a pause or block now applies to the lease. This call blocks."""
+        """Return whether the lease's handler, destination or tenant is paused or blocked. Queries the ledger."""
         ledger = self._ledger()
         at = (lease.handler, lease.destination, lease.tenant)
         over = ledger.read_sync(lambda tx: gates.over(tx, ledger.estimate(), *at))

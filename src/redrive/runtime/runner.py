@@ -319,7 +319,7 @@ async def _stop_when(stop: asyncio.Event, worker: Worker, children: alone.SoloCh
 
 
 class _ReportingMechanism:
-    """Wraps an isolated child's mechanism to report its first lease to the parent worker."""
+    """Wraps the queue backend in an isolated child process, to notify the parent when it first claims a delivery."""
 
     def __init__(self, inner: Mechanism, solo: int) -> None:
         self._inner = inner

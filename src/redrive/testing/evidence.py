@@ -118,7 +118,7 @@ class Case:
         return max(fences)
 
     def of(self, generation: int) -> list[Row]:
-        """Return a generation's attempts in order."""
+        """Return the attempts of the original run (generation 0) or of one replay, in order."""
         return [attempt for attempt in self.attempts if attempt["generation"] == generation]
 
 

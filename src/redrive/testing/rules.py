@@ -31,7 +31,10 @@ def _waits(attempts: list[Row]) -> int:
 
 
 class Rules:
-    """Checks one delivery. All rules except ``fold`` and ``overdue`` use the history, not the state row."""
+    """Checks one delivery's recorded history against redrive's guarantees.
+
+    Only the rules named ``fold`` and ``overdue`` use the delivery's current state row.
+    """
 
     def __init__(self, case: Case, ledger: Ledger, *, oracle: bool) -> None:
         self.case, self.facts = case, case.facts
@@ -82,7 +85,7 @@ class Rules:
     # Observed attempts compared with reservations.
 
     def _started(self, fence: int) -> tuple[int, int, int] | None:
-        """Return a reservation's start time, generation and attempt number, or None if no start is recorded."""
+        """Return the start time, replay number and attempt number recorded for a fencing token, or None."""
         for attempt in self.case.attempts:
             if attempt["fence"] == fence:
                 return attempt["started_at"], attempt["generation"], attempt["number"]

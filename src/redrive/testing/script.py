@@ -12,7 +12,7 @@ OK: Final[Answer] = {"status": 200}
 
 
 class Plan:
-    """A validated script. Raises :class:`ValueError` if the script is invalid."""
+    """The test receiver's scripted responses for each URL path. Raises :class:`ValueError` if the script is invalid."""
 
     def __init__(self, script: Script) -> None:
         self._paths = {path: _shares(path, entry) for path, entry in script.items()}

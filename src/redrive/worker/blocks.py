@@ -29,7 +29,7 @@ class Blocks:
         self._until: dict[str, float] = {}
 
     def learn(self, lease: Lease, outcome: Outcome) -> bool:
-        """Block the lease's destination if the outcome requires it, and return whether it does."""
+        """Block the destination on this worker if an attempt's outcome asks to back off, and return whether it did."""
         if not lease.destination or not blocks(outcome):
             return False
         wait_s = min((outcome.retry_after_us or 0) / 1e6, MOST_S)

@@ -53,7 +53,10 @@ class Burst:
         return min(most_s, max(_REAP_S if self._awaits_reaper else SOON_S, left))
 
     async def ends(self, shut: Claimed | None, *, solo: bool) -> bool:
-        """Return whether an idle worker should exit. ``shut`` is the last claim if all due work was blocked."""
+        """Return whether an idle worker should exit.
+
+        ``shut`` is the result of the last claim if all due work was blocked, and None otherwise.
+        """
         if self._linger_s is None or time.monotonic() < self._busy_at + self._linger_s:
             return False
         if solo:

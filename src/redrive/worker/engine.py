@@ -250,7 +250,7 @@ class Worker:
                 failures.worked()
 
     async def _ask(self) -> _Asked | None:
-        """Send a claim for the free slots, or for spare slots if slow destinations occupy all the others.
+        """Request deliveries for the worker's free slots, or for its spare slots if slow destinations fill the rest.
 
         If the worker cannot claim yet, wait briefly and return None.
         """
@@ -266,7 +266,7 @@ class Worker:
         return self._within_limits(self._routes)
 
     def _within_limits(self, routes: Sequence[tuple[str, int]]) -> Sequence[tuple[str, int]]:
-        """Return the routes whose handlers may start another attempt on this worker."""
+        """Return the ``(handler, envelope version)`` pairs whose handlers may start another attempt on this worker."""
         if self._limits_cleanup and not self._cleanup_room():
             routes = tuple(route for route in routes if route[0] != CLEANUP)
         return self._slots.stuck.claimable(routes)
@@ -277,7 +277,10 @@ class Worker:
         return max(0, limit - sum(entry.lease.handler == CLEANUP for entry in self._slots.held()))
 
     def _ask_ahead(self, beginning: int) -> None:
-        """Send the next claim before starting ``beginning`` leases, so that it overlaps with their execution."""
+        """Request more deliveries early, so that the request overlaps with running those that were just claimed.
+
+        ``beginning`` is the number of claimed deliveries that are about to start.
+        """
         if not (self._solo_turns.is_next or self._stopping.is_set()) and (wanted := self._room(beginning)):
             self._send_claim(wanted, self._claimable())
 
@@ -328,7 +331,7 @@ class Worker:
             self._mechanism.hint()
 
     def _room(self, taken: int = 0) -> int:
-        """Return how many leases to claim, given that ``taken`` are about to start.
+        """Return how many more deliveries to claim, given that ``taken`` claimed deliveries are about to start.
 
         The result is at most the free slots and half of all slots, and is 0 while unrecorded outcomes are backing up.
         """
@@ -378,7 +381,10 @@ class Worker:
             raise
 
     def _is_busy(self) -> bool:
-        """Return whether an attempt is worth waiting for. A stuck attempt gets the drain time to return."""
+        """Return whether the worker has running attempts or unrecorded outcomes to wait for.
+
+        An attempt that is stuck past its timeout counts only for ``drain_s`` seconds after it was detected.
+        """
         return not self._slots.all_stuck_since(lease_clock() - self._settings.drain_s) or self._closer.backlog > 0
 
     async def _is_idle(self, claimed: Claimed) -> bool:

@@ -38,7 +38,7 @@ class Quiet:
         return True
 
     def found(self, anything: bool) -> bool:
-        """Record and return whether the exclusive claim found a delivery. Back off if it did not."""
+        """Record and return whether the worker claimed a delivery that must run alone. Back off if it did not."""
         self.vain = not anything
         if anything:
             self._times = FIRST
@@ -83,7 +83,7 @@ class SoloTurns:
         return self.is_next or self._is_running
 
     def heard(self, claimed: Claimed) -> bool:
-        """Update the state from a claim, and return whether due work was blocked."""
+        """Decide from a claim result whether the next delivery must run alone. Return whether due work was blocked."""
         is_gated = claimed.closed and not self.is_next
         self._is_running = self.is_next and self._quiet.found(bool(claimed.leases))
         if not claimed.solo:
@@ -95,7 +95,7 @@ class SoloTurns:
         return is_gated or (is_vain and not self.is_next)
 
     def goes_on(self, busy: int) -> bool:
-        """Return whether exclusive mode continues with ``busy`` attempts running.
+        """Return whether the worker stays reserved for a delivery that must run alone, with ``busy`` attempts active.
 
         It ends when the exclusive attempt finishes or the wait times out.
         """

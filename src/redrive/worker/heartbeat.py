@@ -109,7 +109,7 @@ class Heartbeat:
         return since + self._grace_s <= lease_clock() <= last + 2 * self._interval_s and not is_set_forward
 
     def lost_by(self, ledger_us: int) -> int:
-        """Return the expiry cutoff for :meth:`WorkLedger.reap`. Thread-safe.
+        """Return the time by which a lease must have expired for this worker to reclaim it as abandoned. Thread-safe.
 
         This is ``ledger_us`` once :meth:`proves_loss` holds, and until then a time before this worker started. Without
         that fallback, a series of short-lived workers would each wait anew and never reap anything.

@@ -6,10 +6,11 @@ from redrive.domain.ports import Wants
 
 
 class Lanes:
-    """An allocator that splits ``share`` of claimed work evenly between retries and replays.
+    """Divides a worker's claims among three lanes: first attempts, retries and replays.
 
-    It assigns whole claims rather than part of each, because a throttled claim often returns a single lease, which
-    would always go to the lane served first. The ledger gives unused quota to the other lanes.
+    The fraction ``share`` of claimed work is split evenly between retries and replays. Lanes get whole claims rather
+    than part of each, because a throttled claim often returns a single lease, which would always go to the lane served
+    first. The ledger gives unused quota to the other lanes.
     """
 
     def __init__(self, share: float) -> None:
@@ -19,7 +20,7 @@ class Lanes:
         """Each lane's accumulated credit, in leases."""
 
     def wants(self, count: int) -> Wants:
-        """Assign a claim of ``count`` leases to the lane that is next."""
+        """Choose whether the next claim of ``count`` deliveries prefers first attempts, retries or replays."""
         self._retry += count * self._share / 2
         self._redrive += count * self._share / 2
         if max(self._retry, self._redrive) < count / 2 or not self._share:

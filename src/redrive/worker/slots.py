@@ -106,7 +106,7 @@ class Slots:
         return bool(self.running)
 
     def all_stuck_since(self, since: float) -> bool:
-        """Return whether every running attempt was already stuck at ``since``. True if none is running."""
+        """Return whether all running attempts, if any, were found stuck past their timeout by the time ``since``."""
         return sum(found <= since for found in self.stuck.entries.values()) == len(self.running)
 
     def held(self) -> list[Running]:

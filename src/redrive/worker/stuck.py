@@ -17,7 +17,7 @@ _log = logging.getLogger("redrive.worker")
 
 
 class StuckAttempts:
-    """A stuck attempt keeps its lease but frees its slot.
+    """Tracks attempts that keep running after their timeout. Each keeps its lease but frees its worker slot.
 
     To bound the number of threads, a handler with ``limit`` stuck attempts is not claimed until one of them returns.
     """
@@ -59,14 +59,17 @@ class StuckAttempts:
         return Counter(entry.lease.handler for entry in self.entries)
 
     def add_to(self, report: WorkerReport | None) -> WorkerReport | None:
-        """Add the counts to a report while attempts are stuck, and once more to clear them."""
+        """Add each handler's number of stuck attempts to the worker's statistics report.
+
+        After the last stuck attempt ends, one more report is produced to clear the counts.
+        """
         if not (self.entries or self._reported):
             return report
         self._reported = bool(self.entries)
         return (report or WorkerReport())._replace(stuck=sorted(self.counts().items()))
 
     def claimable(self, routes: Sequence[tuple[str, int]]) -> Sequence[tuple[str, int]]:
-        """Return the routes whose handlers are below the limit."""
+        """Return the ``(handler, envelope version)`` pairs whose handlers have fewer than ``limit`` stuck attempts."""
         if not self.entries:
             return routes
         counts = self.counts()
