@@ -157,7 +157,10 @@ MOVED: Final[dict[str, str]] = {
 
 
 class _Aliases:
-    """A finder and loader. It is consulted last, so a real module or package of the old name wins."""
+    """An import hook that keeps the old paths of moved modules working.
+
+    It is consulted last, so a real module or package with the old name takes precedence.
+    """
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
         return ModuleSpec(name, self) if name in MOVED else None  # type: ignore[arg-type]

@@ -171,7 +171,7 @@ class Tracing:
 
 
 class Call:
-    """One request's span."""
+    """The tracing span of one outgoing HTTP request."""
 
     def __init__(self, span: Span) -> None:
         self._span = span

@@ -195,12 +195,15 @@ class Api:
 
 
 def _api_actor(guest: Actor) -> Actor:
-    """Copy an actor with its audit source set to ``api``, since the console may share the resolver."""
+    """Copy a user authenticated by the host application, so that the audit log attributes its actions to the API.
+
+    The host may use the same authentication callback for the console.
+    """
     return Actor(guest, guest.role, "api", guest.tenants, guest.event_types)
 
 
 class _Endpoint:
-    """All methods of one path."""
+    """An ASGI application that serves one API path, choosing the route by HTTP method."""
 
     def __init__(self, api: Api, by_method: Mapping[str, Row]) -> None:
         self._api = api

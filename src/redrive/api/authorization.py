@@ -215,7 +215,7 @@ OwnGate = Annotated[Gate, Kind(_GATE, _own_gate, of_tenants=True), says("Scope o
 
 
 def seen(caller: Caller, tenant: str | None, found: list[T], gate_of: Callable[[T], Gate]) -> list[T]:
-    """Keep the items whose scope is global, the tenant, or one of the tenant's destinations.
+    """Filter pauses or limits to those that apply globally, to ``tenant`` or to one of its destinations.
 
     A ``tenant`` of None means all tenants, limited to the destinations that receive the caller's event types.
     """

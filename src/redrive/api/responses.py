@@ -40,7 +40,7 @@ class Tagged(Generic[T]):
 
 
 def told(value: Any) -> Any:
-    """Convert a view's return value to JSON-serializable data."""
+    """Convert the return value of an API route's function to JSON-serializable data."""
     if value is None or type(value) in (str, int, bool):
         return value
     if isinstance(value, Record):

@@ -134,7 +134,7 @@ class Output:
 
     @property
     def is_piped(self) -> bool:
-        """Whether a script may read stdout, in which case tables keep their released columns."""
+        """Whether stdout is not a terminal. Tables then keep the columns of earlier versions, which scripts rely on."""
         return not self.out.is_terminal
 
     # --- data ---------------------------------------------------------------------------------------

@@ -27,7 +27,10 @@ _SCRIPT: Final = "__redrive_main__"
 
 
 def main(fd: int) -> int:
-    """Run the child and return its exit code, which is 2 if it cannot run the parent's application."""
+    """Run a worker's child process, which attempts deliveries in isolation, and return its exit code.
+
+    The code is 2 if the child cannot run the parent's application.
+    """
     hello = _hello(fd)
     if hello is None:
         return 0

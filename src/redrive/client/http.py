@@ -41,7 +41,10 @@ _BY_STATUS: Final[Mapping[int, type[RedriveError]]] = {
 
 
 class Http:
-    """Thread-safe and fork-safe. ``timeout_s`` bounds each socket operation, and ``patience_s`` all retries."""
+    """The API client's HTTP transport, which is thread-safe and fork-safe.
+
+    ``timeout_s`` limits each socket operation, and ``patience_s`` limits the total time spent retrying a request.
+    """
 
     def __init__(self, url: str, token: str, timeout_s: float, patience_s: float) -> None:
         parts = urlsplit(url)

@@ -76,7 +76,10 @@ class RemoteHistory:
 
 
 def examined(http: Http) -> Diagnosis:
-    """Fetch the doctor's diagnosis. Its retry budgets have start times and counts, but no individual attempts."""
+    """Fetch the server's ``redrive doctor`` report on endless retry loops.
+
+    For each retry budget, the report has the start time and the attempt count, but not the individual attempts.
+    """
     shown = http.get("/doctor")
     return Diagnosis(
         entries=shown["entries"],

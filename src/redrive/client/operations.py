@@ -210,7 +210,10 @@ class RemotePausing:
         self._http = http
 
     def board(self) -> Board:
-        """Return the active pauses. Credential scope pauses are listed but cannot be matched to deliveries."""
+        """Return the active pauses.
+
+        Pauses of a credential scope are included, but the result cannot tell which deliveries they apply to.
+        """
         return Board(tuple(record(PauseView, one) for one in self._http.pages("/pauses")))
 
     def pause(

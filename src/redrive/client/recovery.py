@@ -110,7 +110,11 @@ class RemoteReleases(_Redrives):
     """Blocking client for :class:`~redrive.recovery.releases.Releases`, which documents the arguments."""
 
     def start(self, redrive_id: str, *, actor: str = "", attended: bool = False) -> RedriveView:
-        """Start a replay. Deliveries that failed in an earlier replay need evidence of a fix, unless ``attended``."""
+        """Start a planned replay.
+
+        Deliveries that failed in an earlier replay require a recorded fix, such as a settings change, unless
+        ``attended`` is true, which means that a person is starting the replay.
+        """
         return self._decide(redrive_id, "start", attended=attended)
 
     def halt(self, redrive_id: str, *, reason: str, actor: str = "") -> RedriveView:

@@ -62,7 +62,7 @@ class RemoteSweeps:
         return record(Proof, self._http.get(f"/sweeps/{sweep}/proof"))
 
     def confirm(self, sweep: str, *, reason: str, actor: str = "") -> SweepView:
-        """Start a sweep that ``max_share`` stopped."""
+        """Confirm and start a sweep that would delete a larger fraction of the rows than ``max_share`` allows."""
         return record(SweepView, self._http.post(f"/sweeps/{sweep}/confirm", {"reason": reason}))
 
     def cancel(self, sweep: str, *, reason: str, actor: str = "") -> SweepView:

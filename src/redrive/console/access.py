@@ -103,7 +103,10 @@ class Access:
         )
 
     async def put_on_record(self, actor: Actor | None, doing: str, why: str) -> None:
-        """Audit a denial that anyone can trigger, at most once a minute. ``actor`` is None if unauthenticated."""
+        """Record a denied request in the audit log, at most once a minute so that outsiders cannot flood the log.
+
+        ``actor`` is None if the request is unauthenticated.
+        """
         with contextlib.suppress(LedgerError):
             await run_in_threadpool(self._denials.tell, actor or Actor("nobody", Role.VIEWER, "console"), doing, why)
 

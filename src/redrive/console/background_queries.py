@@ -35,7 +35,7 @@ def takes_us(many: int) -> int:
 
 
 class Task:
-    """A running or finished task. ``about`` holds metadata that is available before the result."""
+    """A slow console query, running or finished. ``about`` holds metadata that is available before the result."""
 
     def __init__(self, about: Any) -> None:
         self.about = about

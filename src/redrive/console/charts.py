@@ -40,7 +40,7 @@ class Bars(NamedTuple):
 
     @property
     def left(self) -> bool:
-        """Whether the marker's label is on its left."""
+        """Whether the chart's time marker is so far to the right that its label is drawn on its left."""
         return self.mark is not None and self.mark > _LABEL_FLIP_PERCENT
 
 

@@ -100,7 +100,10 @@ def dead_filter(visit: Visit) -> DeadFilter:
 
 
 def doubt(visit: Visit) -> bool | None:
-    """Return True to select only unknown outcomes, False to exclude them, or None for no filter."""
+    """Parse the ``doubt`` parameter, which filters deliveries by whether they may already have taken effect.
+
+    Return True to select only those deliveries, False to exclude them, or None for no filter.
+    """
     text = visit.given("doubt")
     return None if text is None else text != "0"
 

@@ -65,7 +65,10 @@ def templates() -> Environment:
 
 
 class Asked:
-    """A request that may be unauthenticated. ``form`` is the posted data, and ``stands`` the form's page path."""
+    """The context of a console request whose user may not be signed in.
+
+    ``form`` is the posted data, and ``stands`` is the path of the page that contains the form.
+    """
 
     def __init__(self, app: Redrive, request: Request, form: Mapping[str, str], stands: str | None = None) -> None:
         self.app = app
@@ -124,7 +127,7 @@ class Asked:
 
     @property
     def seen(self) -> dict[str, str]:
-        """The values displayed when the form was filled in, from its hidden fields."""
+        """The values that the page showed when the user opened the form, posted back in hidden fields."""
         return {name.removeprefix(SEEN): text for name, text in self.form.items() if name.startswith(SEEN)}
 
     def render(self, template: str, *, status: int = 200, **facts: Any) -> HTMLResponse:
@@ -182,7 +185,7 @@ class Visit(Asked):
         return asked if asked in own else min(own)
 
     def about(self, tenant: str) -> None:
-        """Switch a tenant-restricted user's page and its links to ``tenant``."""
+        """Make ``tenant`` the current tenant for this page and its links, if the user is restricted to some tenants."""
         if self.actor.tenants is not None:
             self.tenant = tenant
 
@@ -209,11 +212,13 @@ class Visit(Asked):
         return self.app.operations.naming.destinations(self.actor)
 
     def paused(self, destination: str) -> set[str]:
-        """Return the numbers of a destination's pauses, for the ``told`` argument of :meth:`page`."""
+        """Return the IDs of a destination's pauses. Pass them to :meth:`page` as ``told`` to omit their banners."""
         return {str(one.number) for one in self.pauses if (one.kind, one.name) == ("destination", destination)}
 
     def repeats(self, destination: str, since: int) -> int:
-        """Count reported duplicates, as evidence that the receiver deduplicates requests sent from ``since`` on.
+        """Count the requests that a destination reported as duplicates of ones that it had already received.
+
+        A positive count indicates that it deduplicates requests sent from ``since`` on.
 
         The count covers all event types, so users restricted by event type always get 0.
         """
@@ -222,11 +227,17 @@ class Visit(Asked):
         return Glance(self.app.ledger, self.actor).repeats(destination, since)
 
     def repeats_at(self, destination: str) -> int:
-        """Return :meth:`repeats`, starting from the oldest waiting delivery that may have taken effect."""
+        """Count a destination's reports of duplicate requests, to judge whether its backlog is safe to resend.
+
+        Calls :meth:`repeats` with the time of the oldest waiting delivery that may already have taken effect.
+        """
         return self.repeats(destination, Glance(self.app.ledger, self.actor).doubted_since(destination))
 
     def doubted(self, kind: str, name: str) -> Count | None:
-        """Count a limit scope's waiting deliveries that may have taken effect. Return None if unknown or hidden."""
+        """Count the waiting deliveries of a destination, tenant or other scope that may already have taken effect.
+
+        Return None if the count is unknown or the user may not see it.
+        """
         if not name and kind != "all":
             return None
         return self.app.operations.pausing.in_doubt(Gate(GateKind[kind.upper()], name), actor=self.actor)

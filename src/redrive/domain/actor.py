@@ -38,7 +38,7 @@ class Role(enum.IntEnum):
 
     @property
     def person(self) -> str:
-        """The name with its article, such as ``an operator``."""
+        """The role's name with its indefinite article, such as ``an operator``."""
         return f"{'an' if self.label[0] in 'aeiou' else 'a'} {self.label}"
 
 

@@ -81,11 +81,14 @@ class BreakerRules:
             raise InvalidInput("breaker probe_every must be 1 s to 1 day", param="probe_every")
 
     def window_start(self, now: int, longest_us: int) -> int:
-        """Return the start of the measurement window. Slow attempts extend it, because timeouts arrive in waves."""
+        """Return the start of the time window in which the circuit breaker counts failures.
+
+        The window spans at least three times the longest attempt, because timeouts are reported in bursts.
+        """
         return now - max(self.window_us, 3 * longest_us)
 
     def open_for(self, opens: int) -> int:
-        """Return the open period in microseconds for the given consecutive opening, counting from 1."""
+        """Return how many microseconds the circuit breaker stays open after opening ``opens`` times in a row."""
         return min(self.open_us << min(opens - 1, 20), self.open_most_us)
 
 
@@ -110,7 +113,10 @@ class BreakerState(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """The latest start times of the successful and failed attempts in a worker report. None if there were none."""
+    """When a destination's latest successful and latest failed attempts started, according to one worker report.
+
+    A field is None if the report has no such attempt.
+    """
 
     succeeded_started_at: int | None = None
     failed_started_at: int | None = None

@@ -151,7 +151,10 @@ def _charged(delivery: Standing, outcome: Outcome, policy: Policy, u: float) -> 
 
 
 def _late(delivery: Standing, outcome: Outcome) -> Decision:
-    """Handle a result that has the latest fencing token but arrives after the ledger ended its attempt."""
+    """Decide a delivery's state when a worker reports a result after the ledger has already ended that attempt.
+
+    The result must have the latest fencing token, which means that no newer attempt has started.
+    """
     # Accept a late success while the delivery is waiting, since retrying would duplicate the effect.
     accepted = delivery.disposition is Disposition.WAITING and outcome.kind in SUCCESS
     return Decision(

@@ -57,7 +57,10 @@ class Hold(enum.IntEnum):
 
 
 class Stage(enum.IntEnum):
-    """Scheduling hint for a waiting delivery. It never makes a delivery eligible by itself. Stored by number."""
+    """Whether a waiting delivery is queued normally, set aside until it is due, or needs an isolated process.
+
+    This is a scheduling hint that never makes a delivery eligible by itself. Stored by number.
+    """
 
     IN_LINE = 0
     ASLEEP = 1

@@ -48,7 +48,10 @@ class Tried(NamedTuple):
 
 
 class Effect(NamedTuple):
-    """Whether a delivery took effect, with its ambiguous attempts as ordered (generation, number) pairs."""
+    """Whether a delivery took effect, and which of its attempts have an unknown outcome.
+
+    ``open`` lists those attempts in order, as (replay generation, attempt number) pairs.
+    """
 
     verdict: Verdict
     open: tuple[tuple[int, int], ...] = ()
@@ -65,7 +68,7 @@ def may_have_acted(outcome: str, category: str) -> bool:
 
 
 def leaves_open(attempt: Tried) -> bool:
-    """Return whether a failed attempt is ambiguous for the purpose of a replay.
+    """Return whether a failed attempt may have taken effect, so that replaying the delivery could duplicate it.
 
     Keep in sync with the SQL version, ``redrive.ledger.queries.filters.in_doubt``.
     """

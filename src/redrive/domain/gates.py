@@ -199,7 +199,7 @@ def blocks(outcome: Outcome) -> bool:
 
 
 def blocked_until(now: int, wait_us: int, u: float) -> int:
-    """Return the end time of a block that lasts at least ``wait_us``.
+    """Return when to resume sending to a destination that must receive no requests for at least ``wait_us``.
 
     Jitter from ``u`` in [0, 1) is added, so that workers resume neither early nor all at once.
     """
@@ -232,7 +232,10 @@ def tokens(tat_ns: int, interval_ns: int, burst: int, now_us: int) -> int:
 
 
 def spent(tat_ns: int, interval_ns: int, now_us: int, used: int) -> int:
-    """Return the bucket's state after ``used`` attempts start. Tokens are never refunded."""
+    """Return the time in nanoseconds at which a rate limit's token bucket is full again after ``used`` attempts.
+
+    Tokens are never refunded.
+    """
     return max(tat_ns, now_us * 1000) + used * interval_ns
 
 
@@ -242,5 +245,8 @@ def refilled_at(tat_ns: int, interval_ns: int, burst: int, wanted: int) -> int:
 
 
 def chunk(interval_ns: int, burst: int) -> int:
-    """Return how many tokens a rate-limited worker waits for: :data:`CHUNK_S` seconds' worth, capped at the burst."""
+    """Return how many rate limit tokens a throttled worker lets accumulate before it claims more deliveries.
+
+    This is :data:`CHUNK_S` seconds' worth, at least one and at most ``burst``.
+    """
     return max(1, min(burst, int(CHUNK_S * 1e9) // interval_ns))

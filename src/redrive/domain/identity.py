@@ -240,7 +240,10 @@ def route_of(handler: str, envelope_version: int) -> int:
 
 
 def flow_of(handler: str, envelope_version: int, destination: str, tenant: str) -> int:
-    """Return the 63-bit ID of a flow, the unit of fair scheduling."""
+    """Return the 63-bit ID shared by deliveries with the same handler, payload version, destination and tenant.
+
+    Such a group is called a flow, and is the unit of fair scheduling.
+    """
     return int.from_bytes(derive("flow", handler, envelope_version, destination, tenant)[:8], "big") >> 1
 
 

@@ -177,7 +177,7 @@ _FAILURES = (OutcomeKind.RETRYABLE, OutcomeKind.PERMANENT, OutcomeKind.UNKNOWN)
 
 
 def ruled_out(outcome: Outcome) -> Outcome:
-    """Adjust an outcome to record that the confirm function found no earlier effect.
+    """Mark a failed outcome to show that, according to the user's confirm function, no earlier attempt took effect.
 
     Calling the confirm function starts the attempt, so it is recorded even if the handler never ran. A local fault then
     counts as an attempt, so that a persistent one exhausts the retry budget. A pause does not count.
@@ -189,7 +189,9 @@ def ruled_out(outcome: Outcome) -> Outcome:
 
 
 def confirmed(there: object) -> Outcome | None:
-    """Convert a confirm function's result to an outcome, or None if the handler should run.
+    """Convert the result of a user's confirm function, which checks whether an earlier attempt took effect.
+
+    Return the outcome to record, or None if the handler should run.
 
     Valid results are True (it took effect), False (it did not) and None (unknown), plus the 1 and 0 that SQLite returns
     for ``SELECT EXISTS (...)``. Anything else raises ``TypeError``, because relying on the truthiness of a status,

@@ -223,7 +223,7 @@ def _time(value: object, name: str) -> int:
 
 
 def _reads_as_seconds(number: int) -> bool:
-    """Return whether an integer age was probably meant as seconds.
+    """Return whether an integer ``max_age``, which is read as microseconds, was probably meant as seconds.
 
     That covers values under one second, and whole minutes in seconds. A multiple of 1,000 is plausible as microseconds,
     so it must be a whole number of days.

@@ -36,7 +36,10 @@ class LeaseGuard(Protocol):
         ...
 
     def occupy(self, until: Awaitable[object]) -> None:
-        """Keep the lease, and delay the outcome, until a timed-out thread completes ``until``."""
+        """Keep the lease while a timed-out handler's thread is still running, and record the outcome afterwards.
+
+        ``until`` completes when the thread finishes.
+        """
         ...
 
     def holds(self) -> bool:
@@ -88,7 +91,7 @@ class Grant(NamedTuple):
 
 
 class Extended(NamedTuple):
-    """Sequence numbers of the leases that could not be extended."""
+    """The result of renewing leases: the sequence numbers of the deliveries whose leases were not renewed."""
 
     lost: set[int]
     """Leases that the worker no longer holds."""
@@ -119,7 +122,10 @@ class Claimed(NamedTuple):
 
 
 class Wants(NamedTuple):
-    """Leases requested for first attempts, retries and replays. A lane's unused quota goes to the others."""
+    """How many first attempts, retries and replays a worker wants to lease.
+
+    Quota that one of the three does not use goes to the others.
+    """
 
     fresh: int
     retry: int = 0
@@ -133,11 +139,14 @@ event loop is busy. If the claim then raises, discard them.
 
 
 def unheard(leases: Sequence[Lease]) -> None:
-    """Ignore granted leases. The default for callers that only need the claim's result."""
+    """Do nothing. This is the default for the callback that is notified when a worker is granted leases."""
 
 
 def at_once(now: int) -> int:
-    """Treat every expired lease as a lost worker. The default for ``lost_by``."""
+    """Return ``now``, so that a worker is considered lost as soon as its lease expires, with no grace period.
+
+    This is the default for the ``lost_by`` callback.
+    """
     return now
 
 
@@ -174,7 +183,7 @@ class WorkLedger(Protocol):
         without: Sequence[tuple[str, str]] = (),
         granted: Granted = unheard,
     ) -> Claimed:
-        """Lease due deliveries for the (handler, envelope version) routes, counting an attempt for each.
+        """Lease due deliveries that match a (handler, payload version) in ``routes``, counting an attempt for each.
 
         Selection is fair across tenants and flows, and limits are applied in the same statement. ``solo`` selects only
         deliveries that need an isolated process. ``without`` excludes (handler, destination) pairs.
@@ -186,7 +195,10 @@ class WorkLedger(Protocol):
         ...
 
     async def leftover(self, worker: int) -> list[Lease]:
-        """Return, once each, the leases granted to cancelled claims. Waits for any such claim still in progress."""
+        """Return the leases that the worker was granted but never received because :meth:`claim` was cancelled.
+
+        Each lease is returned only once. Waits for any cancelled claim that is still in progress.
+        """
         ...
 
     async def close_attempts(self, worker: int, closings: Sequence[Closing]) -> list[Closed]:
@@ -194,7 +206,10 @@ class WorkLedger(Protocol):
         ...
 
     async def extend(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> set[int]:
-        """Extend (seq, fence) leases and return the sequence numbers of those no longer held."""
+        """Renew a worker's leases, and return the sequence numbers of the deliveries that it no longer holds.
+
+        Each lease is a (delivery sequence number, fencing token) pair.
+        """
         ...
 
     async def reap(
@@ -217,11 +232,17 @@ class WorkLedger(Protocol):
         ...
 
     async def next_due(self, routes: Sequence[tuple[str, int]], after: int = -1) -> int | None:
-        """Return the earliest due time later than ``after`` on these routes, in ledger microseconds, or None."""
+        """Return when the next delivery is due for any (handler, payload version) in ``routes``, or None.
+
+        Only times later than ``after`` count. Times are microseconds on the ledger's clock.
+        """
         ...
 
     async def outstanding(self, routes: Sequence[tuple[str, int]]) -> bool:
-        """Return whether any delivery on these routes is leased, or waiting and not held."""
+        """Return whether any (handler, payload version) in ``routes`` has a running or waiting delivery.
+
+        Deliveries on hold do not count.
+        """
         ...
 
     def stamp(self) -> int:

@@ -64,7 +64,7 @@ class Progress(NamedTuple):
         return self.delivered + self.failed
 
     def since(self, released: int, delivered: int, failed: int) -> Progress:
-        """Return the progress after subtracting the counts for deliveries released earlier."""
+        """Return a replay's progress since an earlier point, by subtracting the given counts."""
         return self._replace(
             released=self.released - released, delivered=self.delivered - delivered, failed=self.failed - failed
         )

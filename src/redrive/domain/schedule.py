@@ -91,7 +91,9 @@ def come(timing: Timing, after: int, now: int, limit: int) -> tuple[list[int], b
 def decide_due_times(
     schedule: Schedule, due: Sequence[int], now: int, *, more: bool = False, paused: bool = False, busy: bool = False
 ) -> list[tuple[int, DueDecision]]:
-    """Decide past due times in order. Those missing from the result must wait for the previous run.
+    """Decide whether to run or skip each of a schedule's past due times, in order.
+
+    Times that are missing from the result must wait for the previous run to finish.
 
     ``more`` means that later times are also due. ``busy`` means that the previous run is unfinished.
     """

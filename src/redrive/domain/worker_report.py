@@ -48,7 +48,10 @@ class EndTally(NamedTuple):
 
 
 class AgesLeft(NamedTuple):
-    """Deliveries of one handler and policy that succeeded since the last report."""
+    """How long before their deadlines the deliveries of one handler and retry policy succeeded.
+
+    Covers the period since the worker's last report.
+    """
 
     handler: str
     policy_version: int

@@ -114,7 +114,9 @@ class Producer:
             self.producer = self._process_name = _process_name()
 
     def on_record(self, path: str, producer: str) -> Self:
-        """Return a copy that shares this ledger but records a different origin. Close the original, not the copy.
+        """Return a copy of this producer that attributes its enqueues to a different interface and caller.
+
+        The copy shares this producer's ledger. Close the original, not the copy.
 
         Args:
             path: Interface to record for enqueues, such as ``api``.
@@ -380,7 +382,10 @@ class Producer:
         return Publish(self._path_of(connection), self.producer, prepared, fan_out)
 
     def correction(self, view: DeliveryView, payload: Any, policy: Policy) -> Accept | Publish:
-        """Build the write that replaces a dead letter with a corrected payload, for the same destination only."""
+        """Build the enqueue or publish request that resends a dead letter with a corrected payload.
+
+        A corrected webhook goes only to the dead letter's destination.
+        """
         key = ("redrive", "corrected", view.id)
         if view.event_type is None:
             spec = JobSpec(view.handler, payload, key, view.tenant, view.scope, view.destination, policy=policy)

@@ -113,7 +113,7 @@ def _each(keys: Any) -> list[Any]:
 
 
 def _relevant_headers(headers: Any) -> dict[str, str]:
-    """Extract the relevant headers, keyed by lower-case name."""
+    """Extract the request headers that webhook verification reads, keyed by lower-case name."""
     try:
         pairs = [(_name(name), value) for name, value in (headers.items() if hasattr(headers, "items") else headers)]
         return {name: _text(value) for name, value in pairs if name in _RELEVANT}

@@ -87,7 +87,7 @@ class FanOut:
 
 @lru_cache(maxsize=256)
 def _address_check(policy: AddressPolicy) -> Guard:
-    """Return the same address check for equal policies, so that their endpoints can share connections."""
+    """Return the policy's SSRF check, cached so that endpoints with equal policies can share connections."""
     return policy.judge
 
 
@@ -240,7 +240,10 @@ class Catalog:
         return compiled
 
     def account(self, destination_id: str) -> str:
-        """Return a key for the account at the receiver: the credential scope if set, otherwise the destination ID."""
+        """Return a key that is equal for destinations that share an account on the receiving service.
+
+        The key is based on the ``credential_scope`` setting if there is one, otherwise it is the destination ID.
+        """
         try:
             found = self.destination(destination_id)
         except RedriveError:

@@ -36,7 +36,7 @@ Publish = Callable[[str, dict[str, Any], list[Any], str], object]
 
 
 class _DisabledRow(NamedTuple):
-    """One row of ``destinations_to_tell``."""
+    """An automatically disabled destination, as returned by the ``destinations_to_tell`` query."""
 
     destination_id: str
     tenant: str

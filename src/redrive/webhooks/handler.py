@@ -160,7 +160,11 @@ class WebhookHandler:
         return ruled_out(outcome or OWN_FAULT) if asked else outcome
 
     def _if_probe(self, lease: Lease, destination: Compiled) -> Compiled | None:
-        """Return the destination if this delivery is its probe or it has just been enabled, otherwise None."""
+        """Return a destination that is cached as disabled if this delivery may be sent to it anyway, otherwise None.
+
+        It may be sent if it was chosen to test whether the destination has recovered, or if the destination has just
+        been enabled.
+        """
         if lease.seq != destination.destination.probe_seq:
             self._catalog.forget()  # the cache may predate the choice of probe
             found = self._catalog.destination(lease.destination)
@@ -255,7 +259,7 @@ class WebhookHandler:
 
 
 async def _ignore_probe(destination_id: str, seq: int, delivered: bool) -> None:
-    """Ignore the probe result."""
+    """Do nothing. This is the default callback for the result of a trial delivery to a disabled destination."""
 
 
 class _LeaseGone(Exception):

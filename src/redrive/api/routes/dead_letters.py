@@ -67,7 +67,10 @@ def count_dead_letters(caller: Caller, given: DeadOnes) -> Listed[DeadCount]:
 def selection(
     caller: Caller, given: DeadOnes, *, doubts_settled: bool = False, generations: int = MAX_GENERATIONS
 ) -> Selection:
-    """Build a selection. Raises :class:`InvalidInput` without IDs or a filter, so that none selects everything."""
+    """Build a selection of dead letters from the request's delivery IDs or filters.
+
+    Raises :class:`InvalidInput` if there are neither, so that an empty request cannot select every dead letter.
+    """
     said = [name for name in CHOOSING if getattr(given, name) is not None and (name != "tenant" or caller.names_tenant)]
     if given.deliveries:
         if said not in ([], ["tenant"]):

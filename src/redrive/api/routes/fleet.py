@@ -151,7 +151,7 @@ def list_envelopes(caller: Caller, given: Nothing) -> Envelopes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Subject:
-    """The subject of a timeline."""
+    """A request for the timeline of an event, replay or destination."""
 
     subject: Annotated[str, says("Event, replay or destination ID (`evt_`, `rdr_`, `dst_`), or a destination name.")]
     tenant: Annotated[str, says("Tenant that owns the destination, if `subject` is a name.")] = "default"

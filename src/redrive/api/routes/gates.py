@@ -91,7 +91,7 @@ def resume(caller: Caller, given: PauseEnd) -> PauseView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Behind:
-    """A request to count a scope's deliveries with unknown outcomes."""
+    """A request to count waiting deliveries that may already have taken effect, in a scope such as a destination."""
 
     gate: OwnGate
     paused: Annotated[bool, says("Return 404 unless the scope is paused.")] = False

@@ -148,7 +148,7 @@ class RetryPolicy:
     on_unknown: OnUnknown | None = None
 
     def over(self, base: Policy) -> Policy:
-        """Return ``base`` with the fields set in this request overridden."""
+        """Return a copy of the retry policy ``base`` with the values given in this request applied."""
         given = {each.name: value for each in fields(self) if (value := getattr(self, each.name)) is not None}
         try:
             return replace(base, **given)

@@ -14,7 +14,7 @@ File = Annotated[Path, typer.Argument(help="Path of the backup, which must not e
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command to the root."""
+    """Add this module's command to the top-level ``redrive`` command group."""
     command(app, "backup")(backup)
 
 

@@ -49,7 +49,7 @@ DayFirst = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command to the root."""
+    """Add this module's command to the top-level ``redrive`` command group."""
     command(app, "doctor")(doctor)
 
 

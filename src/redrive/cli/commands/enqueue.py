@@ -33,7 +33,7 @@ _HANDLER = typer.Argument(
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands to the root."""
+    """Add this module's commands to the top-level ``redrive`` command group."""
     command(app, "enqueue", settings=("tenant", "max_payload", "actor"), options=POLICY)(enqueue)
     command(app, "publish", settings=("tenant", "max_payload", "actor", "check_schemas"))(publish)
 

@@ -60,7 +60,10 @@ def _row(item: EnvelopeView, paused: AbstractSet[str], now: int) -> tuple[Any, .
 
 
 def _spare(view: Envelopes) -> list[str]:
-    """Return unused decoders. A handler's only decoder is excluded, because that handler is merely idle."""
+    """List the payload versions that workers can decode but no unfinished delivery uses, as in ``email v1``.
+
+    A handler's only version is excluded, because that handler is merely idle.
+    """
     decoded: dict[str, set[int]] = {}
     for item in view.items:
         if item.workers:

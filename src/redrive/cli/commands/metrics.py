@@ -21,7 +21,7 @@ Listen = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command to the root."""
+    """Add this module's command to the top-level ``redrive`` command group."""
     command(app, "metrics")(metrics)
 
 

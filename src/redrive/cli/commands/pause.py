@@ -25,7 +25,7 @@ class Age(enum.StrEnum):
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands to the root."""
+    """Add this module's commands to the top-level ``redrive`` command group."""
     command(app, "pause", settings=("actor",), options=GATE)(pause)
     command(app, "resume", settings=("actor",), options=GATE)(resume)
 

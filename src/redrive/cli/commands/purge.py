@@ -22,7 +22,7 @@ Limit = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command to the root."""
+    """Add this module's command to the top-level ``redrive`` command group."""
     command(app, "purge", settings=("retention", "actor"))(purge)
 
 

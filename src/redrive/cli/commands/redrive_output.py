@@ -139,7 +139,10 @@ def pacing(options: Mapping[str, Any]) -> Pacing:
 
 
 def attended() -> bool:
-    """Return whether stdin is a terminal. A person may replay without evidence of a fix, but a script may not."""
+    """Return whether a person is running the command, judged by whether stdin is a terminal.
+
+    A person may replay dead letters even if no fix has been recorded since they failed, but a script may not.
+    """
     return sys.stdin.isatty()
 
 
@@ -225,7 +228,7 @@ def sentence(view: RedriveView, now: int) -> str:
 
 
 def totals(view: RedriveView) -> str:
-    """Format a replay's counts as an equation that sums to the number selected."""
+    """Format a replay's counts as ``10 selected = 7 delivered + 1 failed again + ...``."""
     progress = view.progress
     return (
         f"{progress.selected:,} selected = {progress.delivered:,} delivered + {progress.failed:,} failed again + "

@@ -28,7 +28,7 @@ from redrive.cli.values import read_seconds
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command to the root."""
+    """Add this module's command to the top-level ``redrive`` command group."""
     command(app, "replay", settings=("actor",), options={**SELECTION, **PACING})(replay)
 
 

@@ -29,7 +29,7 @@ Force = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands to the root."""
+    """Add this module's commands to the top-level ``redrive`` command group."""
     command(app, "init")(init)
     command(app, "migrate")(migrate)
     command(app, "check", settings=("retention",))(check)

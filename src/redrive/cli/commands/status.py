@@ -33,7 +33,7 @@ _ORDER = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command to the root."""
+    """Add this module's command to the top-level ``redrive`` command group."""
     command(app, "status", settings=("retention",))(status)
 
 

@@ -20,7 +20,7 @@ Subject = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    """Add the command to the root."""
+    """Add this module's command to the top-level ``redrive`` command group."""
     command(app, "timeline", settings=("tenant",))(timeline)
 
 

@@ -57,7 +57,7 @@ Credential = Annotated[
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands to the root."""
+    """Add this module's commands to the top-level ``redrive`` command group."""
     command(app, "why")(why)
     command(app, "figures")(figures)
 

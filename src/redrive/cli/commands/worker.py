@@ -56,7 +56,7 @@ ParentPipe = Annotated[int | None, typer.Option("--parent-pipe", hidden=True)]
 
 
 def register(app: typer.Typer) -> None:
-    """Add the commands to the root."""
+    """Add this module's commands to the top-level ``redrive`` command group."""
     command(app, "up", settings=(*_WORKER, "console"))(up)
     group = typer.Typer()
     default(group, settings=(*_WORKER, "processes"))(worker)
@@ -157,7 +157,10 @@ def _work(
 
 
 def _print_burst_result(session: Session, rest: Rest | None) -> None:
-    """Print the result of a burst run and the next due time. ``rest`` is None if the run was interrupted."""
+    """Print what is still pending when ``worker --burst`` exits, and when the next delivery is due.
+
+    ``rest`` is None if the worker was interrupted.
+    """
     if not session.out.is_table:
         unknown = dict.fromkeys(("next_due_at", "next_due_us", "due_elsewhere", "kept_back"))
         shown = unknown if rest is None else rest.as_dict()

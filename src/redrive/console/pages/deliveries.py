@@ -71,7 +71,7 @@ class Line(NamedTuple):
 
 
 class Dropped(NamedTuple):
-    """A suggestion to remove one filter, with the resulting match count."""
+    """A suggestion to broaden a delivery search by removing one filter, with the number that would then match."""
 
     name: str
     text: str
@@ -155,7 +155,7 @@ def _text_search(visit: Visit, q: str, state: str) -> Typed | Response:
 
 
 def hold(visit: Visit) -> Response:
-    """Hold the current tab's matching deliveries, newest first, without a search time limit.
+    """Put the deliveries that match the page's tab and filters on hold, newest first, however long the search takes.
 
     At most ``_MAX_HOLDS`` are held. If more remain, the next page offers the button again.
     """

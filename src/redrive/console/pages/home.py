@@ -119,7 +119,10 @@ def show(visit: Visit) -> Response:
 
 
 def _blocking_pause(found: Situation) -> PauseView | None:
-    """Return the pause that blocks the stuck delivery, or the first pause if no delivery is stuck."""
+    """Return the pause that explains why due deliveries are not running, or None if no pause does.
+
+    If no delivery is stuck, return the first active pause.
+    """
     if found.stuck is None:
         return next(iter(found.pauses), None)
     why = found.stuck.reason
@@ -133,7 +136,10 @@ def over(visit: Visit, pause: PauseView) -> str:
 
 
 def _last(visit: Visit, found: Situation) -> DeadLetterView | None:
-    """Return the newest dead letter of failing jobs that have no destination page to link to."""
+    """Return the newest dead letter without a destination, if such jobs are the overview page's main problem.
+
+    The overview links to this dead letter because there is no destination page to link to.
+    """
     if found.cause is not Cause.FAILING or found.worst is None or found.worst.destination:
         return None
     chosen = DeadFilter(tenant=visit.tenant, destination="")
@@ -236,7 +242,7 @@ def waiting(one: Standing) -> str:
 
 
 def _waits(visit: Visit, found: Situation, many: str) -> Headline:
-    """Summarize the stuck delivery, or else the active pauses."""
+    """Build the overview page's headline about overdue deliveries or, if there are none, about active pauses."""
     now = found.now_at
     if found.stuck is not None:
         title = f"{many} {_are(found.due.count)} due, the oldest for {lasting(now - found.stuck.since_at)}"

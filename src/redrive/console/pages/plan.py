@@ -104,13 +104,13 @@ class Look(NamedTuple):
     """The value of the ``settled`` parameter that includes them: a digest of exactly these deliveries."""
 
     def summed(self) -> Look:
-        """Drop the individual dead letters, so that the result can be cached."""
+        """Return a copy of the replay preview without its individual dead letters, small enough to cache."""
         return self._replace(now=_summed(self.now), found=_summed(self.found))
 
 
 @dataclass(frozen=True, slots=True)
 class _Summed(Survey):
-    """A survey without its individual dead letters, small enough to cache."""
+    """A replay preview that keeps the counts but not the individual dead letters, so that it can be cached."""
 
     many: int = 0
 
@@ -121,7 +121,11 @@ class _Summed(Survey):
 
 
 def _look(visit: Visit, chosen: Selection) -> Look:
-    """Preview a selection. Include held unknown outcomes only if the user consented to the same deliveries."""
+    """Preview which of the selected dead letters a replay would include.
+
+    Those left out because they may already have taken effect are included only if the user agreed to replay exactly
+    this set of deliveries.
+    """
     look = _preview(visit, chosen)
     if chosen.doubts_settled:
         consent = look.found.digest
@@ -146,12 +150,15 @@ def _summed(found: Survey) -> Survey:
 
 
 def _counted(visit: Visit, chosen: Selection) -> Sequence[DeadCount]:
-    """Count matches by destination and reason, ignoring the outcome filter, which must inspect each dead letter."""
+    """Count the dead letters that match the selection's filter, by destination and failure reason.
+
+    The filter on unknown outcomes is ignored, because applying it requires inspecting each dead letter.
+    """
     return () if chosen.deliveries else visit.app.operations.dead_counts(replace(chosen.filter, ambiguous=None))
 
 
 def _frozen(visit: Visit, chosen: Selection, query: Mapping[str, str]) -> tuple[Selection, dict[str, str]]:
-    """Pin the selection's time range, and return it with the equivalent query parameters.
+    """Give a dead letter selection a fixed end time, and return it with the equivalent URL query parameters.
 
     This keeps dead letters created after the preview out of the plan. A selection by delivery ID is left unchanged.
     """
@@ -209,7 +216,7 @@ def new(visit: Visit) -> Response:
 
 
 def _address(visit: Visit, query: Mapping[str, str]) -> dict[str, str | None]:
-    """Return the preview page's query parameters, except ``each``."""
+    """Return the query parameters for a link back to this replay preview, without the ``each`` parameter."""
     return {**query, "settled": visit.given("settled"), "reason": visit.request.query_params.get("reason")}
 
 
@@ -264,7 +271,10 @@ def _fingerprint(found: Survey, *, second: bool) -> str:
 
 
 def _blocked_destination(visit: Visit, found: Survey) -> dict[str, Any]:
-    """Return the excluded destination, if there is only one, and its last test result if it is paused."""
+    """Return template variables that describe the destination whose dead letters were left out of a replay preview.
+
+    ``shut`` is the destination, or None unless there is exactly one. ``trial`` is its last test result if it is paused.
+    """
     to = {group.destination for group in found.groups if group.left_out}
     shut = next(iter(to)) if len(to) == 1 else None
     pause = next((one for one in visit.pauses if (one.kind, one.name) == ("destination", shut)), None)
@@ -275,7 +285,11 @@ def _blocked_destination(visit: Visit, found: Survey) -> dict[str, Any]:
 
 
 def _violated_rule(visit: Visit, found: Survey) -> str | None:
-    """Return the rule that would reject the plan (``tenants``, ``many`` or ``proof``), so the page can advise."""
+    """Return why this replay plan would be rejected, or None, so that the preview page can suggest a remedy.
+
+    ``tenants`` and ``many`` mean too many tenants or deliveries for the user's role. ``proof`` means that a fix is
+    required and none has been recorded.
+    """
     rules = visit.app.plans.rules()
     ceiling = rules.ceiling(visit.actor.role)
     if len(found.tenants) > 1 and visit.actor.role < Role.APPROVER:

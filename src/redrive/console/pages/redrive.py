@@ -90,7 +90,10 @@ def show(visit: Visit) -> Response:
 
 
 def _changes(visit: Visit, view: RedriveView, *, seen: bool) -> Task:
-    """Compare a plan with the dead letters that match now. With ``seen``, reuse a recent result."""
+    """Return a task that compares a replay plan with the dead letters that match its selection now.
+
+    If ``seen`` is true, a recent task is reused.
+    """
     name = ("changes", view.id, visit.actor.tenants, visit.actor.event_types)
     last = visit.late.find(name) if seen else None
     if last is not None and last.age_s <= late.GOOD_S:

@@ -73,7 +73,7 @@ def twice(visit: Visit, groups: Iterable[Group], seen_at: int) -> Check:
 
 
 def checks(visit: Visit, found: Survey, second: bool) -> Iterator[Check]:
-    """Yield the checks for evidence of a fix, role limits and approval."""
+    """Yield a replay's pre-flight checks: whether a fix was recorded, the user's role limits, and required approval."""
     for one in found.evidence:
         icon, tone = ("yes", "ok") if one.ok else ("warn", "warn")
         name = {

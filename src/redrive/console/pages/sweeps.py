@@ -282,14 +282,17 @@ def show(visit: Visit) -> Response:
 
 
 def confirm(visit: Visit) -> Response:
-    """Start a sweep that exceeds ``max_share``."""
+    """Confirm and start a sweep that would delete a larger fraction of the rows than ``max_share`` allows."""
     sweep = visit.request.path_params["id"]
     visit.app.sweeps.confirm(sweep, reason=visit.form.get("reason", ""), actor=visit.actor)
     return visit.go(f"/sweeps/{sweep}")
 
 
 def _worst(found: Iterable[TenantView], totals: dict[str, int], states: Counter[str]) -> list[TenantView]:
-    """Return the tenants to display: problems first, then by row count. Add every tenant to the two tallies."""
+    """Return the tenants to list on a sweep's page: those with problems first, then those with the most expired rows.
+
+    Also add every tenant's row counts to ``totals``, and count its state in ``states``.
+    """
 
     def counted() -> Iterable[TenantView]:
         for one in found:

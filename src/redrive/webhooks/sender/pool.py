@@ -206,7 +206,7 @@ class Pools:
         return pool.keeps or pool.trial is connection
 
     def _has_trial(self, pool: Pool) -> bool:
-        """Return whether the pool has an open trial connection."""
+        """Return whether the pool is keeping a connection open to test whether the server supports keep-alive."""
         return pool.endpoint not in self._closers and pool.trial is not None and pool.trial.broken is None
 
     def outlived(self, connection: Connection) -> None:
