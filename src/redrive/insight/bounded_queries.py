@@ -71,7 +71,10 @@ def _waiting_with_unknown_outcome(
 
 
 class Glance:
-    """Bounded queries. For an unrestricted actor, a method blocks for at most 0.1 s plus one statement."""
+    """Searches and counts of deliveries and dead letters that limit how much they scan, to respond quickly.
+
+    For an actor with unrestricted access, a method blocks for at most 0.1 s plus one statement.
+    """
 
     def __init__(self, ledger: Ledger, actor: str = "library") -> None:
         self._ledger = ledger

@@ -354,7 +354,7 @@ def _live(tx: Tx, now: int, gate: Gate) -> Live:
 
 
 def _partly_blocked(meter: Meter, gate: Gate, passed: Sequence[Gate]) -> bool:
-    """Return whether a limit scope that covers only part of the target's work may be blocking that part."""
+    """Return whether some deliveries of ``gate`` may be blocked by another scope, such as one paused destination."""
     below = (view for view in meter.gates.values() if view.gate not in passed and view.gate.kind is not gate.kind)
     return any(load.closed(view, meter.now) for view in below)
 
@@ -370,21 +370,21 @@ def _overloads(meter: Meter, gate: Gate, measured: Load) -> list[Load]:
 
 
 def _group_text(told: Reason, seen: What, found: Live, one: str, now: int) -> str:
-    """Phrase one delivery's reason as the explanation for its group."""
+    """Explain the state of a group of deliveries, using the reason found for its earliest delivery as the example."""
     if seen is What.RUNNING:
         return f"nothing is waiting: the oldest running attempt started {at(found[seen].at, now)}"
     return f"{'nothing is due: the first' if seen is What.LATER else 'the oldest'}, {one}, {_predicate(told)}"
 
 
 def _secondary(told: Reason, one: str) -> Reason:
-    """Add the delivery ID to a secondary reason, unless the reason applies to a whole limit scope."""
+    """Name the delivery in the text of an additional reason for waiting, unless it applies to a whole limit scope."""
     if told.code == "age":
         return replace(told, text=told.text.replace("the delivery", one, 1))
     return told if told.over is not None else replace(told, text=f"{one} {_predicate(told)}")
 
 
 def _predicate(told: Reason) -> str:
-    """Turn a reason into a predicate: ``has its next attempt ...``, ``is scheduled for ...``."""
+    """Reword a reason for waiting so that it can follow a delivery ID in a sentence: ``is scheduled for ...``."""
     if told.text.startswith("next attempt"):
         return f"has its {told.text}"
     return f"{'is' if told.code in _STATES else 'is waiting:'} {told.text}"

@@ -30,14 +30,17 @@ class Order(Generic[R]):
 
 @dataclass(frozen=True, slots=True)
 class Accept(Order[list[Enqueued]]):
-    """An order to enqueue deliveries. Produces one result per item, in order."""
+    """A request to enqueue deliveries. Produces one result per item, in order."""
 
     items: Sequence[NewDelivery]
 
 
 @dataclass(frozen=True, slots=True)
 class Publish(Order[list[Published]]):
-    """An order to publish events, with one result per event. An event's first publish fixes its destinations."""
+    """A request to publish events, with one result per event.
+
+    An event's destinations are chosen when it is first published and do not change afterwards.
+    """
 
     events: Sequence[NewEvent]
     fan_out: FanOutOf
@@ -60,15 +63,15 @@ class Ledger(WorkLedger, Protocol):
     # Enqueueing. ``rejected`` counts earlier rejected calls by error code and is stored in the same write.
 
     def take(self, order: Order[R], rejected: Mapping[str, int]) -> R:
-        """Store an order and block until it is durable."""
+        """Store an enqueue or publish request and block until it is durable."""
         ...
 
     async def take_async(self, order: Order[R], rejected: Mapping[str, int]) -> R:
-        """Store an order like :meth:`take`, without blocking the event loop."""
+        """Store an enqueue or publish request like :meth:`take`, without blocking the event loop."""
         ...
 
     def take_in(self, connection: Any, order: Order[R]) -> R:
-        """Store an order in the caller's transaction, so that both commit or roll back together.
+        """Store an enqueue or publish request in the caller's transaction, to commit or roll back with it.
 
         Raises :class:`~redrive.errors.InvalidInput` if the connection is async, has no transaction or points to another
         database.
@@ -76,11 +79,14 @@ class Ledger(WorkLedger, Protocol):
         ...
 
     async def take_in_async(self, connection: Any, order: Order[R]) -> R:
-        """Store an order in the caller's transaction on an async connection. See :meth:`take_in`."""
+        """Store an enqueue or publish request in the caller's async transaction. See :meth:`take_in`."""
         ...
 
     def take_own(self, tx: Tx, now: int, order: Order[R]) -> R:
-        """Store an internally generated order in an open transaction. One conflict rejects the whole order."""
+        """Store an enqueue or publish request made by redrive itself, in an open transaction.
+
+        If one item conflicts with an existing one, the whole request is rejected.
+        """
         ...
 
     def accept_own(self, tx: Tx, now: int, items: Sequence[NewDelivery]) -> list[Enqueued]:
@@ -130,7 +136,9 @@ class Ledger(WorkLedger, Protocol):
         ...
 
     def repair_clock(self, operation: Callable[[Tx, int, int], T]) -> T:
-        """Run ``operation(tx, ledger_time, host_time)``. If it rewinds ledger time, continue from the host clock.
+        """Run ``operation(tx, ledger_time, host_time)`` to correct a ledger clock that is ahead of the host's.
+
+        If the operation sets ledger time back, this process continues from the host clock.
 
         Raises :class:`~redrive.errors.InvalidInput` if ledger time comes from a database server.
         """

@@ -60,7 +60,7 @@ class Migration:
 
 
 class Pending(NamedTuple):
-    """Pending migrations: ``todo`` can be applied now, and ``held`` requires ``finish``."""
+    """Pending migrations: ``todo`` can be applied now, and ``held`` waits for ``redrive migrate --finish``."""
 
     todo: tuple[Migration, ...]
     held: tuple[Migration, ...]
@@ -89,7 +89,10 @@ def load(package: str) -> tuple[Migration, ...]:
 
 
 def lacking(known: Sequence[Migration], version: int, *, finish: bool = False) -> Pending:
-    """Return the migrations pending at ``version``. A new ledger (0) has no workers, so it gets both phases at once."""
+    """Return the migrations after schema ``version``, split into those to apply now and those that need ``finish``.
+
+    A new ledger (version 0) has no workers that a migration could break, so it gets all of them at once.
+    """
     pending = tuple(step for step in known if step.version > version)
     if finish or version == 0:
         return Pending(pending, ())

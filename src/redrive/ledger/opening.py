@@ -195,7 +195,7 @@ def located(url: str) -> str:
 
 
 def found(url: str, before: str) -> str:
-    """Resolve the URL like :func:`located`, with a fallback for daemons. Never raises.
+    """Make a SQLite URL's path absolute, allowing for a daemon that has changed directory to ``/``. Never raises.
 
     If the process has moved to ``/`` and the file exists only at the previously resolved URL ``before``, return that.
     In any other directory a missing file must be an error, since work written to another file would be overlooked.

@@ -231,7 +231,7 @@ class Pausing:
             return True
 
         def enabled(tx: Tx, now: int) -> bool:
-            """Remove the hold if the destination was enabled concurrently, which may have missed this delivery."""
+            """Release the delivery if its destination has just been enabled, since enabling may have missed it."""
             if _disabled(tx, row):
                 return False
             registry.hold_waiting(

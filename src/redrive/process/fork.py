@@ -84,7 +84,7 @@ class Gate:
                 self._changed.notify_all()
 
     def close(self) -> None:
-        """Block new entries before a fork and wait for other threads to leave."""
+        """Before a fork, stop other threads from acquiring this lock and wait for its holders to release it."""
         me = threading.get_ident()
         with self._changed:
             self._changed.wait_for(lambda: self._forking in (None, me))  # a signal handler may fork during a fork
@@ -96,7 +96,7 @@ class Gate:
             self._ready_pipes.append(os.pipe())
 
     def open(self) -> None:
-        """Allow entries again in the parent after a fork."""
+        """After a fork, let the parent's threads acquire this lock again."""
         try:
             self._wait_for_child()
         finally:

@@ -18,7 +18,7 @@ def borne_out(
     *,
     brought_back: bool,
 ) -> Iterator[Finding]:
-    """Yield the inconsistencies in one generation's dead letter.
+    """Yield the mismatches between a dead letter and the delivery history that led to it.
 
     ``said`` has additional expected field values. ``brought_back`` is true if a later generation exists and was not
     withdrawn.

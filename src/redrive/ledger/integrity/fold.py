@@ -221,7 +221,10 @@ class Fold:
                 yield Finding("terminal", f"{t.kind} is final, but another attempt or a replay followed")
 
     def _end(self, generation: int) -> Disposition | None:
-        """Return a generation's final state according to its history, or None if it has not ended."""
+        """Return the state in which the original run (generation 0) or a replay ended, or None if it has not.
+
+        The state is derived from the delivery's history.
+        """
         for t in self.e.transitions:
             if t.generation == generation and t.kind in _ENDS:
                 return _ENDS[t.kind]
@@ -266,7 +269,10 @@ class Fold:
             yield Finding("dead_letter", f"a dead letter refers to generation {generation}, which does not exist")
 
     def available(self) -> Iterator[Finding]:
-        """Check ``available_at`` exactly if the history records it, or against a lower bound after deferrals."""
+        """Check that the delivery's stored due time, ``available_at``, agrees with its history.
+
+        If the history does not record the exact time, as after a deferral, only a lower bound is checked.
+        """
         have = self.state.available_at
         want: int | None = self.facts.first_due_at if self.latest == 0 else None
         least = self.grants[-1].opened_at if self.latest else 0
@@ -294,7 +300,9 @@ class Fold:
         return max(marks)[2] if marks else None
 
     def _ambiguous(self, have: int) -> int:
-        """Return the expected ``ambiguous`` flag, preferring the stored value ``have`` if several are valid.
+        """Recompute the ``ambiguous`` flag (the delivery may have taken effect) from the delivery's history.
+
+        If several values are valid, the stored value ``have`` is preferred.
 
         Up to 0.3.0, only an unknown outcome set the flag. A replay also sets it for outcomes that retries do not treat
         as ambiguous, such as a 500 response.
@@ -351,7 +359,10 @@ class Fold:
                 yield Finding(rule, f"{name} is {have!r}, but the history implies {want!r}")
 
     def deferrals(self) -> Iterator[Finding]:
-        """Check the deferral counts. One entry covers consecutive deferrals up to the next entry's fencing token."""
+        """Check that the stored counts of deferrals (postponed attempts) agree with the delivery's history.
+
+        One history entry covers consecutive deferrals up to the next entry's fencing token.
+        """
         before = 0
         for a in self.e.attempts:
             yield from self._series(before, a.fence)

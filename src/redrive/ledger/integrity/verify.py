@@ -150,7 +150,7 @@ class _Chunk:
 
     @property
     def tombstones(self) -> set[int]:
-        """The seqs of purged deliveries that have only an identity row left."""
+        """The sequence numbers of purged deliveries of which only the ID remains, for deduplication."""
         left: list[Mapping[int, Any]] = [self.facts, self.states, self.attempts, self.generations, self.dead]
         left += [self.transitions, self.repeats, self.totals]
         return self.purged.keys() - set().union(*left)
@@ -288,7 +288,7 @@ def _payloads(tx: Tx, part: _Chunk) -> None:
 
 
 def _check(part: _Chunk, found: _Found) -> int:
-    """Check a chunk against the rules and return the number of deliveries in it."""
+    """Run the consistency checks on a chunk of deliveries and return the number of deliveries in it."""
     whole = part.identities.keys() & part.facts.keys() & part.states.keys()
     tables: dict[str, Any] = {
         "identity": part.identities,
@@ -345,7 +345,9 @@ def _name(part: _Chunk, seq: int) -> str:
 
 
 def _orphans(tx: Tx, after: bytes, chunk: int, found: _Found) -> tuple[bytes | None, int]:
-    """Check the next chunk of identity rows for orphans. Return the last ID and the number of tombstones.
+    """Check that each ID in the next chunk of the ``identity`` table has a matching delivery or was purged.
+
+    Returns the last ID checked and the number of purged deliveries (tombstones).
 
     Only PostgreSQL needs this pass, because its identity rows are not scanned by seq.
     """
@@ -405,7 +407,10 @@ def _count_flagged(part: _Chunk, flagged: dict[str, int]) -> None:
 
 
 def _receiver_duplicates(before: dict[str, int], flagged: dict[str, int], after: dict[str, int], found: _Found) -> None:
-    """Check that the flagged attempts lie between the counter values read before and after the scan."""
+    """Check each destination's duplicate counter against the number of attempts flagged as duplicates.
+
+    The counter can grow during the scan, so that number must lie between its values ``before`` and ``after``.
+    """
     for name in sorted(flagged.keys() | after.keys()):
         low, count, high = before.get(name, 0), flagged.get(name, 0), after.get(name, 0)
         if not low <= count <= high:

@@ -9,7 +9,10 @@ from redrive.domain.ports import Claimed
 
 
 class Leftovers:
-    """Cancelled claims, by worker. Each worker must use this from a single event loop."""
+    """Claim queries that a worker stopped awaiting, kept so that the deliveries they leased can be recovered.
+
+    Each worker must use this from a single event loop.
+    """
 
     def __init__(self) -> None:
         self._left: dict[int, list[asyncio.Future[Claimed]]] = {}

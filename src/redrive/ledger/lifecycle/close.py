@@ -116,7 +116,7 @@ def close_one(tx: Tx, now: int, worker: int | None, c: Closing, row: StateRow | 
 
 
 def _replay_to_withdraw_to(tx: Tx, seq: int, row: StateRow, decision: Decision) -> halting.Opened | None:
-    """Return the replay that an unattempted delivery must be withdrawn to, or None.
+    """Return a replayed delivery's replay if the delivery must revert to a dead letter unattempted, or else None.
 
     This applies if the replay is halted or ended, or if the delivery has expired. The ledger is queried only when the
     first attempt of a replayed delivery is deferred.
@@ -134,7 +134,10 @@ def current(c: Closing, row: StateRow) -> bool:
 
 
 def close_held(tx: Tx, now: int, c: Closing) -> Closed:
-    """Record an outcome if its lease is still held. Otherwise write nothing and return ``Closed.EVIDENCE``."""
+    """Record an attempt's outcome only if the attempt still holds the delivery's lease.
+
+    Otherwise write nothing and return ``Closed.EVIDENCE``.
+    """
     row = state_of(tx, c.seq)
     if row is None or not current(c, row):
         return Closed.EVIDENCE
@@ -245,7 +248,10 @@ def _apply(
 
 
 def _release_if_enabled(tx: Tx, now: int, seq: int, destination: str) -> None:
-    """Remove the hold if the destination was enabled after the worker checked it. Nothing else would remove it."""
+    """Release a delivery that was just held for a disabled destination, if the destination is now enabled.
+
+    The destination may have been enabled after the worker checked it, and nothing else would remove the hold.
+    """
     found = registry.find(tx, destination)
     if found is not None and found.enabled:
         registry.hold_waiting(tx, now, destination, seq - 1, 1, hold=False, actor="redrive", reason="enabled")

@@ -41,7 +41,7 @@ class Opened(NamedTuple):
 
 
 def unattempted(tx: Tx, seq: int, generation: int) -> Opened | None:
-    """Return the replay that started this generation, or None if there is none or the delivery has been attempted.
+    """Return the replay that requeued a delivery, or None if there is none or an attempt has been made since.
 
     The caller must have locked the delivery, so that a concurrent halt cannot finish before this transaction ends.
     """
@@ -62,7 +62,7 @@ def give_back(tx: Tx, now: int, opened: Opened, seq: int, generation: int, fence
 
 
 def withdraw(tx: Tx, now: int, redrive: RedriveView, state: State, actor: str, reason: str) -> set[int]:
-    """Withdraw all of a replay's unstarted deliveries, including held ones.
+    """Turn a stopped replay's unstarted deliveries, including held ones, back into open dead letters.
 
     The caller must have locked the replay and halted or ended it, in this transaction or an earlier one.
 

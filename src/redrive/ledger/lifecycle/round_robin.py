@@ -12,7 +12,7 @@ Route = tuple[str, int]
 
 
 class Rota:
-    """The order in which one worker's claims scan its routes.
+    """The round-robin order in which one worker checks its routes (handler and payload version pairs) for work.
 
     Each claim starts after the first route that served the previous claim. One handler's backlog therefore cannot
     starve another, even with small claims, and an idle route gives its neighbour no extra turns.
@@ -25,13 +25,13 @@ class Rota:
         self._served: dict[tuple[bool, bool], Route] = {}
 
     def order(self, routes: Sequence[Route], wants: Wants) -> Sequence[Route]:
-        """Return the routes in the order in which the next claim of this kind should scan them."""
+        """Rotate the (handler, payload version) pairs so that the next claim starts after the one served last."""
         last = self._served.get(_kind(wants))
         first = routes.index(last) + 1 if last in routes else 0
         return (*routes[first:], *routes[:first])
 
     def served(self, order: Sequence[Route], wants: Wants, leases: Sequence[Lease]) -> None:
-        """Advance the rotation, given a claim's scan order and the leases that it returned."""
+        """Remember the first handler version in ``order`` that had work, so that the next claim starts after it."""
         found = {(lease.handler, lease.envelope_version) for lease in leases}
         for route in order:
             if route in found:

@@ -83,7 +83,7 @@ def _add(tx: Tx, now: int, one: DestinationTally, begun: int) -> Window:
 
 
 def _opens(tx: Tx, now: int, destination: str, window: Window, rules: BreakerRules) -> bool:
-    """Return whether the window would open a closed circuit breaker.
+    """Return whether the recent attempt results in ``window`` would open a destination's closed circuit breaker.
 
     Attempts that were in flight when a destination was disabled never open it: the destination's deliveries are already
     held, and it is probed later.

@@ -59,7 +59,7 @@ def changes(tx: Tx, now: int, tallies: Sequence[DestinationTally]) -> dict[Gate,
 
 
 def apply(tx: Tx, now: int, changed: Mapping[Gate, Change]) -> None:
-    """Store adaptive rate changes. If there are several, the caller must have locked their gate rows."""
+    """Store new adaptive rate limits. If there are several, the caller must have locked their limit scopes' rows."""
     for gate, (rate, is_new) in changed.items():
         origin = None if rate is None else gates.ANSWERS
         numbers = (

@@ -38,7 +38,7 @@ MOST_ROOM_US: Final = 3_600_000_000
 
 
 def versions_of(envelope_version: int) -> range:
-    """Return the envelope versions that count towards the same queue depth as this one."""
+    """Return the payload versions whose deliveries are counted together with this one for a queue depth limit."""
     return range(max(1, envelope_version - VERSIONS + 1), envelope_version + 1)
 
 

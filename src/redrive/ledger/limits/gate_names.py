@@ -126,7 +126,7 @@ def unknown(tx: Tx, *, destination: str | None, handler: str | None, tenant: str
 
 
 def seen(tx: Tx, gate: Gate) -> bool:
-    """Return whether the scope's name appears in any delivery, destination, worker or gate row."""
+    """Return whether a handler, tenant or other limit scope is named by any delivery, destination, worker or limit."""
     if gate in (Gate(GateKind.ALL), Gate(GateKind.HANDLER, WEBHOOK)):
         return True
     if gate.kind is GateKind.DESTINATION and registry.find(tx, gate.name) is not None:

@@ -386,7 +386,7 @@ def _limit_json(limit: Limit) -> str | None:
 
 
 def lock_rows(tx: Tx, there: Collection[Gate] = (), made: Collection[Gate] = ()) -> None:
-    """Lock several gate rows in the same order as claims do, to avoid deadlocks.
+    """Lock the rows of several limit scopes, in the order that workers use when claiming, to avoid deadlocks.
 
     Missing rows for ``made`` are inserted first, in name order, because another transaction may insert the same rows.
     """
@@ -438,7 +438,7 @@ def history(tx: Tx, gate: Gate, limit: int = 20) -> list[tuple[int, int | None, 
 
 
 def tidy(tx: Tx, now: int) -> int:
-    """Delete the gate rows that no longer restrict anything, and return the number deleted."""
+    """Delete the rows of limit scopes that no longer restrict any delivery, and return the number deleted."""
     gone = tx.rows(sql("gate_tidy"), (now,))
     for (number,) in gone:
         tx.run(sql("permits_drop"), (number,))

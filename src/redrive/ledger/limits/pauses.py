@@ -236,7 +236,10 @@ def over(tx: Tx, handler: str, destination: str, tenant: str) -> list[PauseView]
 
 
 def stopping(tx: Tx) -> list[PauseView]:
-    """Return the pauses that stop aging and are active or still have deadlines to extend. Usually empty."""
+    """Return the pauses whose duration does not count towards a delivery's ``max_age``. Usually there are none.
+
+    An ended pause is included until the deadlines of its deliveries have been extended.
+    """
     return [pause for pause in _open(tx) if pause.age == "stop"]
 
 

@@ -88,7 +88,10 @@ def purge(
 
 
 def _record(run: _Run, actor: str, reason: str | None, took_s: float) -> None:
-    """Audit a run that deleted something: its counts, rules, duration and deliveries kept for open dead letters."""
+    """Write an audit entry for a purge run, unless it deleted nothing.
+
+    The entry has the counts, retention rules, duration and number of deliveries kept for open dead letters.
+    """
     done, cut = run.purged(), run.cuts[Disposition.DEAD]
     if not done.anything or done.dry_run:
         return
@@ -347,7 +350,7 @@ class _Span:
             run.more = True
 
     def summary(self, last: int) -> tuple[int | None, ...]:
-        """Return the summary row to store for this span."""
+        """Build the row that records this scanned range's bounds, unfinished work and oldest remaining deliveries."""
         return (self._after, last, self._run.now, self._unfinished, *(self._oldest.get(end) for end in ENDED))
 
 

@@ -68,7 +68,10 @@ def take_in(tx: Tx, environment: str, order: Order[R], mode: int = 0) -> R:
 
 
 def again(since: float) -> int:
-    """Return the mode for retrying a call that was first sent ``since`` seconds ago and got no response."""
+    """Encode the SQL mode argument that marks an enqueue or publish call as resent after getting no response.
+
+    The value includes ``since``, the seconds elapsed since the call was first sent.
+    """
     return AGAIN | int(since * 1000) << 4
 
 

@@ -70,7 +70,10 @@ class OrderWriter:
         return self._stored.issuperset(policies)
 
     def store_policies(self, policies: dict[int, str]) -> None:
-        """Store policies in a separate transaction, because the application's would block other producers."""
+        """Store new retry policies in a transaction of their own.
+
+        Inserting them in the application's transaction would block other producers until it ended.
+        """
         missing = {version: spec for version, spec in policies.items() if version not in self._stored}
         if missing:
             self._transactions.write(lambda tx, now: tx.many(sql("policy_insert"), sorted(missing.items())), "policy")

@@ -155,7 +155,7 @@ def _ledger(conn: psycopg.Connection[Any], url: PostgresUrl, environment: str, u
 
 
 def _claim(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
-    """Run a worker's claim for a route that no handler has, and roll it back."""
+    """Check that the query with which workers claim deliveries runs, using a nonexistent handler and rolling back."""
     try:
         with translated(url.where), conn.transaction(force_rollback=True):
             _rows(conn, url, "check_claim")

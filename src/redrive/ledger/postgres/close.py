@@ -17,7 +17,10 @@ Group = tuple[OutcomeKind, str, int | None, int]
 
 
 def successes(closings: Sequence[Closing]) -> dict[Group, list[Closing]]:
-    """Group the successes that can be recorded in bulk, sorted by seq. Only a delivery's first outcome qualifies."""
+    """Group the successful attempts that can be recorded in bulk, sorting each group by delivery sequence number.
+
+    If a delivery appears more than once in ``closings``, only its first entry is considered.
+    """
     groups: dict[Group, list[Closing]] = {}
     seen: set[int] = set()
     for c in closings:

@@ -161,7 +161,10 @@ class Coalescer:
             return True
 
     def _written(self, notified: bool, something: bool) -> None:
-        """Schedule a NOTIFY if a commit did not send one. An application's NOTIFY might be rolled back."""
+        """After a write, record whether workers still need a NOTIFY to wake them.
+
+        A NOTIFY sent in an application's transaction does not count, because it might be rolled back.
+        """
         with self._lock:
             if something and self._wake is not None:
                 self._owed = not notified

@@ -44,7 +44,7 @@ class Looks:
         return self._notifier.heard + int(time.monotonic() / every_s + self._phase)
 
     def next_due(self, routes: Iterable[int], after: int) -> int | None:
-        """Return the earliest due time later than ``after`` among these routes' waiting deliveries."""
+        """Return the first time after ``after`` at which a delivery for these handler versions (``routes``) is due."""
         return self._ask(routes, after).due_at
 
     def overdue(self) -> bool:

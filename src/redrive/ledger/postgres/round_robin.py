@@ -24,7 +24,7 @@ LOOK_AT_ALL_S: Final = 0.3
 
 
 class Turns:
-    """One worker's round-robin cursors.
+    """One worker's position in the round robin over handlers, tenants and each tenant's queues (flows).
 
     ``_lows`` stores the index position at which to resume each backlogged flow, sorted by ``flow ^ lane``. This skips
     dead index entries retained by long-running snapshots. A delivery may later appear before that position (a late
@@ -44,7 +44,7 @@ class Turns:
         self._opens: int | None = None
 
     def params(self, routes: Iterable[int], want: int) -> Params:
-        """Return the cursors as the last nine parameters of ``reserve``."""
+        """Return the worker's round-robin positions as the last nine parameters of the ``reserve`` claim query."""
         now = time.monotonic()
         if now - self._lows_reset_at >= LOOK_AT_ALL_S:
             self._lows.clear()
@@ -62,7 +62,7 @@ class Turns:
         )
 
     def _near(self, after: Sequence[int], most: int) -> list[tuple[int, int]]:
-        """Return the keys of the flow cursors for the tenants that are served next."""
+        """Return the keys of the saved queue positions of the tenants that come next in the round robin."""
         order = self._order
         if len(order) <= most or not after:
             return order[:most]
@@ -74,7 +74,7 @@ class Turns:
         return list(found)
 
     def settle(self, info: dict[str, Any], brought: int) -> tuple[bool, int | None]:
-        """Return whether to claim again immediately, and otherwise when.
+        """Return whether the worker should look for more deliveries immediately, and otherwise when to look again.
 
         Immediate retries are bounded so that blocked work cannot cause a busy loop. The time returned is the earliest
         reported by any claim in the series.
@@ -90,7 +90,7 @@ class Turns:
         return bool(info["more"] and brought), look_at
 
     def learn(self, info: dict[str, Any]) -> None:
-        """Update the cursors from a claim's ``info``."""
+        """Save the round-robin positions that a claim query returned in ``info``, for the next claim to resume from."""
         for route, lane, share, left in info["at"]:
             self._at[route, lane] = (share, left)
         flows = info["flows"]
@@ -107,6 +107,6 @@ class Turns:
 
 
 def read(info: str) -> dict[str, Any]:
-    """Parse the ``info`` column of a claim's last row."""
+    """Parse the JSON in a claim query's last row, which has the round-robin positions and when to poll again."""
     found: dict[str, Any] = json.loads(info)
     return found

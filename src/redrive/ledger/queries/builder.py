@@ -45,7 +45,7 @@ _NO_MERGE: Final[sa.ColumnElement[int]] = sa.literal_column("0")
 
 @dataclass(frozen=True, slots=True)
 class _Wanted:
-    """A search's access path and its clauses, grouped by table."""
+    """The plan for a delivery search: the index or table to start from, and the WHERE clauses for each table."""
 
     start: Start
     deliveries: list[Clause]
@@ -84,7 +84,7 @@ def _statement(tx: Tx, wanted: _Wanted, limit: int) -> Select:
 
 
 def _edge(tx: Tx, wanted: _Wanted, most: int) -> int | None:
-    """Return the lowest of the first ``most`` seqs that a search scans.
+    """Return the sequence number at which a newest-first search must stop to scan at most ``most`` deliveries.
 
     Returns None if no rows lie beyond it, or if the search is driven by an event or by unfinished or dead deliveries.
     """

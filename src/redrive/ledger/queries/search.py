@@ -128,7 +128,7 @@ def glance_dead(tx: Tx, filters: DeadFilter, after: str | None, limit: int, most
 
 
 def _lowest(tx: Tx, before: int | None, most: int) -> int | None:
-    """Return the lowest of the next ``most`` dead letter numbers, or None if no rows lie beyond it."""
+    """Return the dead letter number at which a newest-first scan of ``most`` rows stops, or None if none are older."""
     x = dead_letter.c
     below = [] if before is None else [x.dead_letter < before]
     last = sa.select(x.dead_letter).where(*below).order_by(x.dead_letter.desc()).offset(most - 1).limit(2)
@@ -300,7 +300,10 @@ def _since_start(tx: Tx, redrive_id: str) -> list[Clause]:
 
 
 def _died_between(tx: Tx, when: tuple[int | None, int | None], keys: tuple[int | None, int | None]) -> Clause:
-    """Build the time filter for a count. Its index has no timestamps, so times are read only near the ends."""
+    """Build the condition that restricts a dead letter count to a time range.
+
+    The index has no timestamps, so rows are matched by number, and times are read only near the ends of the range.
+    """
     x, near = dead_letter.c, dead_letter.alias("near").c
     low, high = keys_between(tx, x.dead_letter, x.died_at, *when, certain=True)
     inside = sa.and_(sa.true(), *between(x.dead_letter, low, high))

@@ -338,7 +338,7 @@ class _Timeline:
                 self._aside(end, "resumed", text, actor=pause.ended_by, reason=why, **gate)
 
     def _aside(self, at: int, kind: str, text: str, **facts: Any) -> None:
-        """Add an entry about the delivery's scope, sorted after all other entries with the same time."""
+        """Add a timeline entry for an external event, such as a pause, after all other entries with the same time."""
         generation = max((row[0] for row in self.generations if row[5] <= at), default=0)
         known = {"generation": generation, **{name: value for name, value in facts.items() if value is not None}}
         self._found.append(((at, 1 << 62, len(self._found)), TimelineEntry(at, kind, text, known)))
@@ -428,7 +428,10 @@ class _Timeline:
                 )
 
     def _last_fence(self, generation: int) -> int:
-        """Return a generation's last fencing token, so that the generation's end sorts after its attempts."""
+        """Return the last fencing token (lease number) of the delivery's original run or of one of its replays.
+
+        The timeline uses it to sort the end of that run after its attempts.
+        """
         later = [a.fence - a.deferrals for a in self.attempts if a.generation > generation]
         return min(later, default=self.view.fence + 1) - 1
 

@@ -45,7 +45,7 @@ Share = tuple[int, int, int, list[int] | None]
 
 @dataclass(slots=True)
 class _Walk:
-    """Progress of a scan over all flows of a queue that has not yet found a delivery to claim."""
+    """The progress of a search through all tenants' queues that has not yet found a delivery to claim."""
 
     at: Place = BEGINNING
     origin: Place | None = None
@@ -57,7 +57,10 @@ class _Walk:
 
 @dataclass(slots=True)
 class Turns:
-    """One worker's round-robin cursors. They are not persisted: losing them costs a tenant at most one turn."""
+    """One worker's position in the round robin over handlers, tenants and each tenant's queues (flows).
+
+    The position is not persisted: losing it makes a tenant miss at most one round.
+    """
 
     at: dict[Line, tuple[int, int]] = field(default_factory=dict)
     """For each queue, the tenant served last and the unused part of its quota."""
@@ -76,7 +79,7 @@ class Turns:
 
 @dataclass(slots=True, eq=False)
 class _Flow:
-    """A flow being considered for the current claim."""
+    """The queue for one handler version, destination and tenant, from which the current claim may take deliveries."""
 
     share: int
     flow: int
@@ -98,7 +101,7 @@ class _Flow:
 
 
 class Choice:
-    """The selection for one claim. ``seqs`` lists the chosen deliveries in order."""
+    """A fair selection of due deliveries for a worker to lease. ``seqs`` lists their sequence numbers in order."""
 
     def __init__(self, tx: RawTx, now: int, turns: Turns, want: int, without: Sequence[tuple[str, str]] = ()) -> None:
         self._tx, self._now, self._turns, self._want = tx, now, turns, want
@@ -120,7 +123,7 @@ class Choice:
 
     @property
     def _max_hops(self) -> int:
-        """The maximum number of tenants and flows to examine."""
+        """The maximum number of tenants and tenant queues that one claim examines."""
         return HOPS if self._gated else HOPS + self._want
 
     @property
@@ -181,7 +184,10 @@ class Choice:
         return json.loads(self._tx.rows(sql(name), params)[0][0])
 
     def _lane(self, line: Line, mine: int) -> int:
-        """Select up to ``mine`` deliveries from a queue and return the count. Unused quota goes to other flows."""
+        """Select up to ``mine`` due deliveries across the tenants in the queue ``line``, and return the count.
+
+        Quota that one tenant or destination leaves unused goes to the others.
+        """
         before, end = len(self.seqs), len(self.seqs) + mine
         if mine <= 0 or self._is_barred(line[0]):
             return 0
@@ -199,7 +205,10 @@ class Choice:
         return route in self._barred or self.gating.bar is not None
 
     def _in_turn(self, line: Line, end: int, more: list[_Flow]) -> bool:
-        """Serve tenants by weighted round robin from the cursor. Return whether any flow was left unvisited."""
+        """Select deliveries from tenants by weighted round robin, resuming where the previous claim stopped.
+
+        Returns whether any tenant's queue was left unvisited.
+        """
         whole = end - len(self.seqs)
         last, left = self._turns.at.get(line, (-1, 0))
         begin = last - (left > 0)  # resume an unfinished turn
@@ -256,7 +265,10 @@ class Choice:
         return unseen
 
     def _serve(self, line: Line, own: list[_Flow], turn: int, end: int, more: list[_Flow]) -> tuple[int, bool]:
-        """Serve one tenant. Return its unused quota and whether a limit that this claim used up throttled it."""
+        """Select up to ``turn`` deliveries from one tenant's queues.
+
+        Returns the unused part of ``turn``, and whether the tenant was throttled by a limit that this claim used up.
+        """
         denied, closed = False, all(flow.closed for flow in own)
         rich: list[_Flow] = []
         for flow in own:
@@ -280,7 +292,7 @@ class Choice:
         return turn, denied
 
     def _circle(self, line: Line, begin: int, spread: int, least: int) -> Iterator[tuple[list[Share], bool]]:
-        """Yield growing batches of tenants after ``begin``, wrapping once. The flag is True when none remain."""
+        """Yield (tenants, is last batch) in growing batches, starting after tenant ``begin`` and wrapping once."""
         after, around = begin, False
         while True:
             found: list[Share] = []
@@ -302,7 +314,7 @@ class Choice:
             after, spread = found[-1][0], max(spread, min(SPREAD, spread * 4))
 
     def _flows(self, line: Line, shares: Sequence[Share], most: int, least: int) -> tuple[list[_Flow], bool]:
-        """Return up to ``most`` flows per tenant, starting after its cursor, and whether more exist."""
+        """Return up to ``most`` queues per tenant, starting after the one served last, and whether more exist."""
         found = [[first] if first == last else [] for _, first, last, _ in shares]
         several = [(o, share[0]) for o, (share, own) in enumerate(zip(shares, found, strict=True)) if not own]
         if several:
@@ -328,7 +340,7 @@ class Choice:
         return self._candidates.get(key) or self._candidates.setdefault(key, _Flow(share, flow))
 
     def _walk(self, line: Line, end: int) -> None:
-        """Scan all flows for deliveries to claim, resuming where the previous scan stopped."""
+        """Scan every tenant's queues for deliveries to claim, resuming where the previous scan stopped."""
         walk = self._turns.walks.setdefault(line, _Walk())
         if walk.origin is None:
             walk.origin, walk.around, walk.look_at = walk.at, False, None
@@ -365,7 +377,7 @@ class Choice:
         walk.look_at = self.gating.look_at
 
     def _read(self, line: Line, flows: Sequence[_Flow]) -> None:
-        """Load each flow's next due deliveries, up to its quota."""
+        """Load the next due deliveries of each queue in ``flows``, up to that queue's quota."""
         alike: dict[tuple[int, int], list[_Flow]] = {}
         for flow in flows:
             if flow.quota > flow.read:
@@ -377,7 +389,7 @@ class Choice:
                 flow.seqs, flow.read = seqs, quota
 
     def _weigh(self, line: Line, flows: Sequence[_Flow]) -> None:
-        """Load each new flow's limits and weight, using its first delivery."""
+        """Load the limits and tenant weight of each queue not yet checked, by looking up its first due delivery."""
         new = [flow for flow in flows if not flow.judged] if self._gated else []
         if new:
             for flow in new:
@@ -394,7 +406,7 @@ class Choice:
             flow.weight = max((gate.weight for gate in own if gate.kind == GateKind.TENANT), default=1)
 
     def _passable(self, flows: Sequence[_Flow], rest: int) -> int:
-        """Estimate how many of ``rest`` deliveries the limits on these flows allow in total."""
+        """Estimate how many deliveries, up to ``rest``, the rate and concurrency limits let these queues start."""
         tight: dict[int, int] = {}
         for flow in flows:
             if not flow.closed and not flow.limiting:
@@ -404,7 +416,7 @@ class Choice:
         return max(1, min(rest, sum(tight.values())))
 
     def _take(self, flow: _Flow, most: int) -> int:
-        """Select up to ``most`` of a flow's loaded deliveries, within its limits, and return the count."""
+        """Select up to ``most`` of the deliveries loaded from one queue, within its limits, and return the count."""
         flow.denied = False
         if flow.closed or most <= 0 or not flow.seqs:
             return 0
@@ -420,13 +432,16 @@ class Choice:
         return count
 
     def _fill(self, line: Line, end: int, more: list[_Flow]) -> None:
-        """Distribute the claim's unused capacity among flows that have more due deliveries."""
+        """Fill the rest of the worker's batch from the queues that still have due deliveries."""
         for even in (True, True, False):
             if len(self.seqs) < end and more:
                 more = self._give(line, more, end, even=even)
 
     def _give(self, line: Line, flows: list[_Flow], end: int, *, even: bool) -> list[_Flow]:
-        """Select more deliveries, by weight if ``even`` and otherwise greedily. Return the flows not yet exhausted."""
+        """Select more deliveries from these queues, and return the queues that may be able to supply more.
+
+        The remaining slots are divided by tenant weight if ``even`` is set, and otherwise filled greedily.
+        """
         rest, parts = end - len(self.seqs), sum(flow.part for flow in flows)
         for flow in flows:
             flow.quota = math.ceil(rest * flow.part / parts) if even else rest

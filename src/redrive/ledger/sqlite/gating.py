@@ -57,7 +57,7 @@ class GateRow:
 
 
 class Gating:
-    """The limit scopes encountered by one claim, and its usage of each."""
+    """A tracker of the limits that apply while a worker claims one batch of deliveries, and of the capacity used."""
 
     def __init__(self, tx: RawTx, now: int, want: int) -> None:
         self._tx, self._now, self._want = tx, now, want
@@ -159,7 +159,10 @@ class Gating:
         return held
 
     def _spent(self, gate: GateRow, about: int) -> None:
-        """Record that a limit is exhausted and when to try again, allowing for ``about`` more leases in this claim."""
+        """Record that a rate or concurrency limit is exhausted, and when the worker should try again.
+
+        ``about`` is the number of deliveries that this claim is about to lease but has not counted yet.
+        """
         self.closed = True
         at = self._now + PLACE_US
         if gate.interval_ns is not None:

@@ -29,7 +29,7 @@ def reserve(
     solo: bool,
     without: Sequence[tuple[str, str]] = (),
 ) -> Claimed:
-    """Lease up to ``wants`` due deliveries, serving routes in the given order and tenants fairly within each route."""
+    """Lease up to ``wants`` due deliveries, trying handler versions (``routes``) in order and tenants fairly."""
     while True:
         choice = Choice(tx, now, turns, wants.fresh if solo else sum(wants), without)
         if solo:

@@ -142,7 +142,10 @@ def figures(tx: Tx, now: int, window_us: int = WINDOW_US) -> Figures:
 
 
 def _waiting_tenants(tx: Tx, now: int, given: Mapping[str, float], *, gated: bool) -> tuple[list[float], int, int]:
-    """Return each unthrottled waiting tenant's weighted attempts, and the numbers of starved and throttled tenants."""
+    """Measure how fairly the tenants with due deliveries are being served.
+
+    Returns the weighted attempt count of each unthrottled tenant, and the numbers of starved and throttled tenants.
+    """
     by_share = {share_of(name): amount for name, amount in given.items()}
     firsts: dict[int, tuple[int, int]] = {}
     for (route,) in tx.rows(sql("routes_waiting"), (ROUTES,)):

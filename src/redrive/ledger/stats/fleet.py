@@ -129,7 +129,7 @@ def due(tx: Tx, now: int) -> DueView:
 
 
 def due_elsewhere(tx: Tx, now: int, routes: Iterable[Route]) -> Count:
-    """Count the due deliveries that belong to none of ``routes``."""
+    """Count the due deliveries whose (handler, payload version) pair is not in ``routes``."""
     steady(tx)
     now = ledger_now(tx, now)
     own = {route_of(*route) for route in routes}
@@ -143,7 +143,7 @@ def due_elsewhere(tx: Tx, now: int, routes: Iterable[Route]) -> Count:
 
 
 def kept_back(tx: Tx, now: int, routes: Iterable[Route]) -> tuple[Count, int | None]:
-    """Count the due deliveries of ``routes`` that are throttled or blocked, and return when the first can start."""
+    """Count the throttled or blocked due deliveries of these handler versions, and return when the first can start."""
     steady(tx)
     now = ledger_now(tx, now)
     closed = gated_work.closed_gates(tx, now)

@@ -28,7 +28,7 @@ _LAST: Final = 2**63 - 1
 
 
 class Flows(NamedTuple):
-    """An inclusive range of one route's flows, in the order of the claim index."""
+    """An inclusive index range over one handler version's queues, by tenant (``share``) and queue (``flow``)."""
 
     route: int
     first_share: int = 0
@@ -40,7 +40,9 @@ class Flows(NamedTuple):
 def flows(
     tx: Tx, *, tenant: str | None = None, destination: str | None = None, handler: str | None = None
 ) -> list[Flows] | None:
-    """Return the flow ranges of a tenant, webhook destination or handler. A filter of None matches everything.
+    """Return the index ranges that hold the waiting deliveries of a tenant, webhook destination or handler.
+
+    A filter of None matches everything.
 
     Returns None for a job destination, because its flows do not form a known index range.
     """
@@ -67,7 +69,7 @@ def _destination_flows(tenant: str, destination: str) -> Iterator[Flows]:
 
 
 def tried(tx: Tx, chosen: Sequence[Flows], holds: Hold | None = Hold.OPERATOR) -> tuple[list[int], bool]:
-    """Return the seqs of previously attempted deliveries waiting in these flows, and whether there may be more.
+    """Return the sequence numbers of deliveries awaiting a retry in these index ranges, and whether more may exist.
 
     Deliveries with a hold value of ``holds`` or higher are excluded. If there are too many, only those with the
     ``ambiguous`` flag or a 5xx status are returned. The flag alone is not sufficient, because neither a late outcome

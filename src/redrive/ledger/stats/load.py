@@ -153,7 +153,7 @@ def live(
 
 
 def routes(tx: Tx) -> list[int]:
-    """Return all routes with waiting deliveries, including held and scheduled ones."""
+    """Return the IDs of the (handler, payload version) pairs with waiting deliveries, even held or scheduled ones."""
     return sorted({row[0] for name in ("routes_waiting", "routes_aside") for row in tx.rows(sql(name), (ROUTES,))})
 
 
@@ -313,7 +313,7 @@ class Meter:
         return found
 
     def over(self, gate: Gate) -> tuple[Sequence[Gate], str | None]:
-        """Return the scopes that apply to all of this scope's deliveries, and their handler if it is known."""
+        """Return the limit scopes that contain ``gate``, including itself, and its deliveries' handler if known."""
         everything = Gate(GateKind.ALL)
         if gate.kind is GateKind.HANDLER:
             return (everything, gate), gate.name

@@ -114,7 +114,10 @@ def _workers(tx: Tx, now: int) -> tuple[WorkerView, ...]:
 
 
 def _waiting(tx: Tx, now: int, workers: tuple[WorkerView, ...]) -> tuple[Count, int | None, tuple[Unclaimed, ...]]:
-    """Return the due count, the oldest due time, and the routes without a worker. Held deliveries are excluded."""
+    """Return the number of due deliveries, their oldest due time, and the handler versions with work but no worker.
+
+    Held deliveries are excluded.
+    """
     known = {route for worker in workers for route in worker.routes}
     total, oldest = 0, None
     unclaimed = []

@@ -52,7 +52,9 @@ def _until(view: GateView) -> int:
 def due_work(
     tx: Tx, now: int, closed: Mapping[Gate, int], cap: int, mine: Callable[[int], bool] = lambda route: True
 ) -> DueWork:
-    """Count the startable and blocked due deliveries of routes that satisfy ``mine``, each up to ``cap``.
+    """Count the due deliveries that can start and those that are blocked, each up to ``cap``.
+
+    ``mine`` selects the handler versions to include, by route ID.
 
     ``closed`` is the result of :func:`closed_gates`.
     """

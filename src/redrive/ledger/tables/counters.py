@@ -81,7 +81,10 @@ def add(tx: Tx, now: int, worker: int, report: WorkerReport) -> None:
 
 
 def _places(tx: Tx, pairs: Iterable[tuple[str, str]]) -> Mapping[tuple[str, str], tuple[str, str, bool]]:
-    """Map each (handler, destination) pair to its counter slot and whether that slot is new."""
+    """Map each (handler, destination) pair to the labels under which it is counted, and whether those are new.
+
+    Once :data:`PLACES` pairs have counters, further pairs are counted together under :data:`OTHER`.
+    """
     known = {(handler, destination) for handler, destination in tx.rows(sql("work_counter_places"))}
     taken = {place for place in known if place[1] != OTHER}
     handlers = {handler for handler, _ in known}
@@ -98,7 +101,7 @@ def _places(tx: Tx, pairs: Iterable[tuple[str, str]]) -> Mapping[tuple[str, str]
 
 
 def tidy(tx: Tx, now: int) -> None:
-    """Delete the counters of pairs that have been idle for :data:`KEPT_US`."""
+    """Delete the counters of (handler, destination) pairs that have been idle for :data:`KEPT_US`."""
     for idle in tx.rows(sql("work_counter_idle"), (now - KEPT_US,)):
         tx.run(sql("work_counter_drop"), idle)
 

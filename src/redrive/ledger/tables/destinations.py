@@ -164,7 +164,9 @@ def receiver_duplicates(tx: Tx, destination_id: str) -> int:
 
 
 def recognised(tx: Tx, destination_id: str, since: int) -> int:
-    """Count the reported duplicates that show the receiver deduplicates deliveries sent from ``since`` on.
+    """Count the duplicates that a receiver has reported, as a sign that it would also detect a resent delivery.
+
+    ``since`` is the time from which the deliveries to resend were first sent.
 
     Returns 0 if the URL changed after ``since``, because the new receiver may not have seen those deliveries. Also
     returns 0 if the URL changed earlier and no recent delivery has been reported as a duplicate since then.

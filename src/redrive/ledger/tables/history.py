@@ -13,12 +13,12 @@ BY_OPERATOR: Final = "operator"
 
 
 def hold_of(category: str | None) -> Hold:
-    """Return the hold reason for a ``held`` entry with this category."""
+    """Return why a delivery was held (by an operator, or for a disabled destination), given its history category."""
     return Hold.OPERATOR if category == BY_OPERATOR else Hold.DESTINATION_DISABLED
 
 
 class Facts(NamedTuple):
-    """The immutable ``delivery`` row, which also defines generation 0."""
+    """The immutable ``delivery`` row, which includes the delivery's original retry budget and deadline."""
 
     seq: int
     delivery_id: bytes

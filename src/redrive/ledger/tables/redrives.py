@@ -299,7 +299,7 @@ def settle(tx: Tx, now: int, redrive: RedriveView, limit: int) -> Settled:
 
 
 def _end(disposition: int, category: str | None, given_back: str | None) -> tuple[str, str | None]:
-    """Derive an item's state and reason from a row of ``redrive_ended``."""
+    """Return a replayed delivery's result (delivered, failed, skipped or still to be sent) and the reason for it."""
     if category is not None:
         return "failed", category
     if disposition in (Disposition.DELIVERED, Disposition.NO_OP):

@@ -15,12 +15,12 @@ EXPIRY_US: Final = 15 * SECOND
 
 
 def record(tx: Tx, now: int, worker: int, counts: Sequence[tuple[str, int]]) -> None:
-    """Replace a worker's counts."""
+    """Replace a worker's stored counts of stuck attempts, given as (handler, count) pairs."""
     tx.post(sql("stuck_clear"), (str(worker), now - EXPIRY_US))
     rows = [("stuck", handler, "", str(worker), count) for handler, count in counts]
     tx.post(sql("work_counter_add"), (json.dumps(rows), 0, now))
 
 
 def by_handler(tx: Tx, now: int) -> dict[str, int]:
-    """Sum the counts of all running workers."""
+    """Return the number of stuck attempts per handler, summed over all running workers."""
     return dict(tx.rows(sql("stuck_handlers"), (now - EXPIRY_US,)))
