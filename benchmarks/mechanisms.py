@@ -12,6 +12,7 @@ import logging
 import multiprocessing
 import os
 import statistics
+import sys
 import tempfile
 import time
 from collections.abc import Iterator
@@ -213,7 +214,9 @@ def main() -> None:
             with SERVERS[kind]() as broker:
                 for name in filter(options.scenarios.__contains__, scenarios):
                     with Deployment(postgres, kind, broker) as fleet:
-                        figures.update(scenarios[name](fleet))
+                        measured = scenarios[name](fleet)
+                    figures.update(measured)
+                    print(f"{kind}, {name}:", *(f"{value:.4g}" for value in measured.values()), file=sys.stderr)
     if baseline := results.get("database", {}).get(DRAIN):
         for figures in results.values():
             figures[RATIO] = figures[DRAIN] / baseline
