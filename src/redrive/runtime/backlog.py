@@ -60,7 +60,6 @@ def is_idle(app: Application) -> bool:
 def routes_of(app: Application) -> list[fleet.Route]:
     """Return the ``(handler, envelope version)`` pairs that this application can run."""
     routes = [(job.name, version) for job in app.job_handlers.values() for version in sorted(job.envelope_versions)]
-    routes += [(queue.handler, CURRENT) for queue in app.queues.values()]
     return [*routes, (WebhookHandler.name, CURRENT)]
 
 
