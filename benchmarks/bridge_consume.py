@@ -129,7 +129,7 @@ def compare(url: str, count: int) -> None:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--count", type=int, default=20_000, help="messages per worker")
+    parser.add_argument("--count", type=int, default=10_000, help="messages per worker")
     parser.add_argument("--url", help="a running RabbitMQ server (default: start a private one)")
     arguments = parser.parse_args()
     if arguments.url:
