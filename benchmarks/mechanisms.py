@@ -71,14 +71,13 @@ class Deployment(contextlib.ExitStack):
 
     def __init__(self, postgres: PostgresServer, kind: str, broker: BrokerServer | None) -> None:
         super().__init__()
-        database = postgres.create_database()
-        self.callback(postgres.drop_database, database)
+        self.admin = self.enter_context(postgres.connect())
+        self.callback(self.admin.execute, "DROP SCHEMA redrive CASCADE")
         self.broker = broker
-        self.url = postgres.url(database, application_name="worker")
+        self.url = postgres.url(application_name="worker")
         self.mechanism = kind if broker is None else new_queue(kind, broker.url)
-        self.producer = self.enter_context(application(postgres.url(database), "database"))
+        self.producer = self.enter_context(application(postgres.url(), "database"))
         self.producer.init()
-        self.admin = self.enter_context(postgres.connect(database))
         self.claims = FORKS.Array("q", 2)
         self.workers: list[Any] = []
 
@@ -138,7 +137,7 @@ def idle(fleet: Deployment) -> Figures:
     time.sleep(IDLE_S + 1)
     seconds = 10 if fleet.broker is None else int(STANDBY_S)
     cpu_s = fleet.cpu_s()
-    query = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'worker'"
+    query = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'worker'"
     connections = [fleet.value(query) for _ in ticks(seconds * 10, 0.1)]
     return {
         CONNECTIONS: statistics.mean(connections),

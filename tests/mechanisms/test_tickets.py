@@ -229,3 +229,13 @@ def test_the_relay_announces_outgoing_queue_messages(fleet: Fleet, redis_url: st
     with fleet.running(app, as_relay=True):
         app.send("orders", b"{}", key="1")
         assert until(lambda: on_queue(fleet.mechanism, Broker.depth)) == 1
+
+
+@on_redis
+def test_a_worker_follows_a_rate_limit_without_tickets(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(relay_role, "take_turn", lambda ledger, name, every_s: False)
+    fleet.producer.limits.set(Gate(GateKind.DESTINATION, "slow"), rate="10/s", burst=1)
+    fleet.enqueue("throttled", 5, destination="slow")
+    with fleet.running():
+        fleet.finish()
+    assert len(fleet.attempts) == 5

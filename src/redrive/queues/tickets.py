@@ -91,7 +91,8 @@ class TicketMechanism(DatabaseMechanism):
                 await super().wait(routes, timeout_s)
                 return
             # Workers that keep losing the race for a rate limit's tokens stop competing for them.
-            opens_at = self._last.look_at if self._empty_claims < 2 else None
+            # Deliveries that are merely due later get their own ticket.
+            opens_at = self._last.look_at if self._last.closed and self._empty_claims < 2 else None
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(None if opens_at is None else self._at(opens_at) + 0.001):
                     await self._hint.wait()
