@@ -228,7 +228,6 @@ def _lock_timeout(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
 
 def create_index(db: Connection, table: str, columns: Sequence[str]) -> str:
     """Return a CREATE INDEX statement."""
-    quote = db.dialect.identifier_preparer.quote
-    name = quote("_".join((split_name(table)[1], *columns))[:63])
-    on = f"{'.'.join(map(quote, table.split('.')))} ({', '.join(map(quote, columns))})"
-    return f"CREATE INDEX {name} ON {on}"
+    schema, name = split_name(table)
+    indexed = sa.Table(name, sa.MetaData(), *map(sa.Column, columns), schema=schema)
+    return str(sa.schema.CreateIndex(sa.Index("_".join((name, *columns))[:63], *indexed.c)).compile(db))

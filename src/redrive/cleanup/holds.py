@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import combinations
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, and_, func, or_
@@ -129,7 +129,4 @@ def _not_false(where: str | None) -> ColumnElement[bool]:
     return sa.true() if where is None else func.coalesce(condition(where), sa.true())
 
 
-if TYPE_CHECKING:
-    from redrive.cleanup.legacy import unheld as unheld
-else:
-    __getattr__ = lazy_names(__name__, "redrive.cleanup.legacy", "unheld")
+__getattr__ = lazy_names(__name__, "redrive.cleanup.legacy", "unheld")

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import groupby
-from typing import TYPE_CHECKING
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -195,12 +194,6 @@ def _unquoted(name: str) -> str:
     return name.replace('"', "")
 
 
-if TYPE_CHECKING:
-    from redrive.cleanup.legacy import ForeignKeys as ForeignKeys
-    from redrive.cleanup.legacy import check_children as check_children
-    from redrive.cleanup.legacy import keeping_cases as keeping_cases
-    from redrive.cleanup.legacy import known_as as known_as
-else:
-    __getattr__ = lazy_names(
-        __name__, "redrive.cleanup.legacy", "ForeignKeys", "check_children", "keeping_cases", "known_as"
-    )
+__getattr__ = lazy_names(
+    __name__, "redrive.cleanup.legacy", "ForeignKeys", "check_children", "keeping_cases", "known_as"
+)

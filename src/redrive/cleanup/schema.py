@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from sqlalchemy import Connection
 
@@ -254,9 +254,4 @@ def _named_by(holds: Holds, key: tuple[str, ...], policy: RetentionPolicy) -> tu
     return key if holds.object else ()
 
 
-if TYPE_CHECKING:
-    from redrive.cleanup.legacy import Schema as Schema
-    from redrive.cleanup.legacy import columns_of as columns_of
-    from redrive.cleanup.legacy import with_sources_here as with_sources_here
-else:
-    __getattr__ = lazy_names(__name__, "redrive.cleanup.legacy", "Schema", "columns_of", "with_sources_here")
+__getattr__ = lazy_names(__name__, "redrive.cleanup.legacy", "Schema", "columns_of", "with_sources_here")

@@ -27,7 +27,7 @@ def read_key(value: object, param: str) -> KeyPart:
     if value is None or isinstance(value, bool | int | str):
         return value
     raise InvalidInput(
-        "a key must be a string, an integer, true, false, null or a list of these",
+        "an idempotency key must be a string, an integer, true, false, null or a list of these",
         param=param,
         hint='write a UUID as {"uuid": "..."} and bytes as {"hex": "..."}',
     )
