@@ -151,6 +151,8 @@ def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, 
             finally:
                 worker.kill()
         assert finished(worker).code == -signal.SIGKILL
+    source.publish([messages])  # so that the last worker has started before it is stopped
+    messages += 1
     worker = spawn(*WORKER, cwd=Path.cwd())
     try:
         until(lambda: app.operations.status().dispositions["delivered"].count >= messages, 60 + share)
