@@ -103,7 +103,8 @@ def racing_holds(shop: Shop) -> Iterator[dict[int, str]]:
 
 def kill_worker_mid_sweep(shop: Shop) -> None:
     target = shop.count("redrive_receipt") + 5
-    worker = spawn("worker", "--until-idle", cwd=shop.folder)
+    # A retry after a kill would otherwise run in an isolated child, which outlives the next kill.
+    worker = spawn("worker", "--until-idle", cwd=shop.folder, REDRIVE_SOLO_CHILDREN="0")
     try:
         until(lambda: shop.count("redrive_receipt") >= target, 300)
     finally:

@@ -112,7 +112,7 @@ def test_config_says_how_many_slots_there_are_where_nobody_does(folder: Path) ->
     assert ok("config", "-o", "json").json["settings"]["slots"] == {"value": 100, "origin": "default"}
 
 
-TABLES = ("limits", "breaker", "schedules", "recovery", "cleanup")
+TABLES = ("queues", "limits", "breaker", "schedules", "recovery", "cleanup")
 """Settings that only a file can have."""
 
 
