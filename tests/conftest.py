@@ -47,6 +47,14 @@ def logging_not_set_up() -> Iterator[None]:
     _not_set_up(logging.getLogger("redrive"))
 
 
+@pytest.fixture(autouse=True)
+def dead_letter_log_reset() -> None:
+    """Reset the process-wide rate limit, which an earlier test may have exhausted."""
+    from redrive.ledger.lifecycle.dead_letter_log import DEATHS
+
+    DEATHS._since, DEATHS._count = -60.0, 0
+
+
 def _not_set_up(log: logging.Logger) -> None:
     log.setLevel(logging.NOTSET)
     log.propagate = True
