@@ -100,6 +100,7 @@ def test_what_a_status_means(tmp_path: Path, status: int, outcome: str, category
 
 
 @pytest.mark.promise("told-to-wait")
+@pytest.mark.alone
 def test_being_told_to_wait_costs_no_attempt_and_ends_with_the_age(tmp_path: Path) -> None:
     policy = Policy(max_attempts=1, base=MS, max_age=1500 * MS)
     recorded, ends, requests = deliver(tmp_path, sequence(429), policy=policy)
