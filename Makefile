@@ -17,7 +17,7 @@ sweep: ## Demonstrate a cleanup sweep with legal holds, and write its report to 
 	@tools/setup
 	@$(PY) examples/cleanup/run.py
 
-test: ## Run the default tests (up to 20 minutes on 2 cores)
+test: ## Run the default tests
 	@tools/test
 
 test-full: ## Run all tests, including long tests, every mutant and every installed Python

@@ -106,6 +106,8 @@ def test_what_another_redrive_has_is_looked_up_by_delivery(desk: Desk) -> None:
     how = "EXPLAIN QUERY PLAN" if desk.dialect == "sqlite" else "EXPLAIN"
 
     def explained(tx: Tx, now: int) -> str:
+        if desk.dialect != "sqlite":  # discard statistics that earlier tests left in the shared schema
+            tx.rows("UPDATE pg_class SET reltuples = -1, relpages = 0 WHERE relname = 'redrive_item' RETURNING 1", ())
         return str(tx.rows(f"{how} {text}", (int_array(tx, range(200)), now, 1)))
 
     told = desk.ledger.transact_sync(explained)
