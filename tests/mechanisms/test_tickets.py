@@ -16,9 +16,11 @@ from redrive import Redrive
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.ports import Extended
 from redrive.domain.units import HOUR
+from redrive.errors import RedriveError
 from redrive.ledger.stats.startable import startable
 from redrive.queues.broker import Broker
 from redrive.queues.relay import LaggingDepth
+from redrive.queues.url import BrokerUrl
 from redrive.runtime import relay_role, ticket_worker
 from redrive.worker import heartbeat
 
@@ -52,6 +54,20 @@ def test_each_take_removes_one_ticket(mechanism: str) -> None:
         await depth_becomes(broker, 10)
 
     on_queue(mechanism, scenario)
+
+
+@on_brokers
+def test_messages_of_another_application_are_left_in_the_queue(mechanism: str) -> None:
+    async def scenario(broker: Broker) -> None:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(f"redrive.queues.{BrokerUrl.parse(mechanism).kind}.TICKET", '{"order": 1}')
+            await broker.send(3)
+        for request in (broker.take, broker.take, broker.send):
+            with pytest.raises(RedriveError):
+                await request(5)
+
+    on_queue(mechanism, scenario)
+    on_queue(mechanism, lambda broker: depth_becomes(broker, 3))
 
 
 @on_sqlite

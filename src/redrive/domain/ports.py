@@ -289,7 +289,11 @@ class Mechanism(Protocol):
 
 
 TICKET: Final = "redrive"
-"""The body of every ticket. Workers never read it, so any message in the queue counts as a ticket."""
+"""The body of every ticket."""
+
+
+class NotATicket(Exception):
+    """The ticket queue holds some other message, which was left in the queue."""
 
 
 class TicketQueue(Protocol):
@@ -303,7 +307,11 @@ class TicketQueue(Protocol):
         ...
 
     async def take(self, timeout_s: int) -> bool:
-        """Remove one ticket, waiting up to ``timeout_s`` seconds for it. Return whether there was one."""
+        """Remove one ticket, waiting up to ``timeout_s`` seconds for it. Return whether there was one.
+
+        Raises:
+            NotATicket: The next message has another body.
+        """
         ...
 
     async def depth(self) -> int:

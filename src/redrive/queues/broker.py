@@ -8,7 +8,7 @@ import importlib
 from collections.abc import AsyncIterator
 from typing import Final
 
-from redrive.domain.ports import TicketQueue
+from redrive.domain.ports import NotATicket, TicketQueue
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger.checks import Finding, ok, refused, warning
 from redrive.queues.url import BrokerUrl
@@ -46,6 +46,7 @@ class Broker:
                 hint="check the URL's query parameters and the files that they name",
             ) from None
         self.depth_lags = self._queue.depth_lags
+        self._has_other_messages = False
 
     async def send(self, count: int) -> None:
         async with self._request(TIMEOUT_S):
@@ -60,15 +61,23 @@ class Broker:
             return await self._queue.depth()
 
     async def close(self) -> None:
-        with contextlib.suppress(RedriveError):
-            async with self._request(1.0):
+        with contextlib.suppress(Exception):
+            async with asyncio.timeout(1.0):
                 await self._queue.close()
 
     @contextlib.asynccontextmanager
     async def _request(self, timeout_s: float) -> AsyncIterator[None]:
         try:
+            if self._has_other_messages:  # receiving them again would use up their delivery limits
+                raise NotATicket
             async with asyncio.timeout(timeout_s):
                 yield
+        except NotATicket:
+            self._has_other_messages = True
+            raise RedriveError(
+                f"{self.where} holds a message that is not a redrive ticket. "
+                "Set mechanism to an empty queue that nothing else uses, and restart the workers"
+            ) from None
         except Exception as exc:
             reason = f"no response in {timeout_s:g} s" if isinstance(exc, TimeoutError) else str(exc) or repr(exc)
             raise RedriveError(f"ticket queue {self.where} is unavailable: {reason}") from None

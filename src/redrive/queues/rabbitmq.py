@@ -12,7 +12,7 @@ import pika
 from pika.adapters.asyncio_connection import AsyncioConnection
 from pika.exceptions import AMQPError, ChannelClosedByBroker
 
-from redrive.domain.ports import TICKET
+from redrive.domain.ports import TICKET, NotATicket
 
 _NOT_FOUND: Final = 404
 
@@ -39,17 +39,26 @@ class Tickets:
         if not await session.declare(self._queue) and not timeout_s:
             return False
         channel = session.channel
-        tag: asyncio.Future[int] = asyncio.Future()
-        consumer = channel.basic_consume(self._queue, lambda _, method, *message: _resolve(tag, method.delivery_tag))
+        received: asyncio.Future[tuple[int, bool]] = asyncio.Future()
+
+        def on_message(channel: Any, method: Any, properties: Any, body: bytes) -> None:
+            _resolve(received, (method.delivery_tag, body == TICKET.encode()))
+
+        consumer = channel.basic_consume(self._queue, on_message)
         try:
-            await session.wait(tag, timeout_s or 1)
+            await session.wait(received, timeout_s or 1)
         finally:
+            tag, is_ticket = received.result() if received.done() else (None, False)
             if channel.is_open:
                 # Cancel before acknowledging, or the broker would hand this worker a second ticket.
                 channel.basic_cancel(consumer)
-                if tag.done():
-                    channel.basic_ack(tag.result())
-        return tag.done()
+                if is_ticket:
+                    channel.basic_ack(tag)
+                elif tag is not None:
+                    channel.basic_reject(tag, requeue=True)
+        if tag is not None and not is_ticket:
+            raise NotATicket
+        return is_ticket
 
     async def depth(self) -> int:
         session = await self._connected()

@@ -8,7 +8,7 @@ from redis.asyncio import Redis
 from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
 
-from redrive.domain.ports import TICKET
+from redrive.domain.ports import TICKET, NotATicket
 
 
 class Tickets:
@@ -29,8 +29,14 @@ class Tickets:
         await self._client.rpush(self._key, *[TICKET] * count)
 
     async def take(self, timeout_s: int) -> bool:
-        popping = self._client.blpop([self._key], timeout_s) if timeout_s else self._client.lpop(self._key)
-        return await popping is not None
+        if timeout_s:
+            _, body = await self._client.blpop([self._key], timeout_s) or (None, None)
+        else:
+            body = await self._client.lpop(self._key)
+        if body not in (None, TICKET, TICKET.encode()):
+            await self._client.lpush(self._key, body)
+            raise NotATicket
+        return body is not None
 
     async def depth(self) -> int:
         return int(await self._client.llen(self._key))

@@ -11,7 +11,7 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from redrive.domain.ports import TICKET
+from redrive.domain.ports import TICKET, NotATicket
 from redrive.errors import ConfigError
 from redrive.process.threads import to_daemon_thread
 
@@ -54,6 +54,8 @@ class Tickets:
         response = await self._call("receive_message", WaitTimeSeconds=wait_s, VisibilityTimeout=_VISIBILITY_S)
         if not response.get("Messages"):
             return False
+        if response["Messages"][0]["Body"] != TICKET:
+            raise NotATicket
         with contextlib.suppress(ClientError):  # after a stale receipt, the ticket only causes one more claim
             await self._call("delete_message", ReceiptHandle=response["Messages"][0]["ReceiptHandle"])
         return True
