@@ -341,10 +341,14 @@ def test_without_a_drain_only_what_is_past_its_grace_is_overdue(record: Record, 
     conn = sqlite3.connect(record.ledger)
     rows = conn.execute("SELECT delivery_id FROM delivery JOIN delivery_state USING (seq) WHERE disposition < 2")
     open_ones = {identity.to_text("dlv", raw) for (raw,) in rows}
+    due = "coalesce(leased_until, available_at)"
+    first, last = conn.execute(f"SELECT min({due}), max({due}) FROM delivery_state WHERE disposition < 2").fetchone()
     conn.close()
     assert record.names["ok-0"] in open_ones
+    # Set the clock from the due times, because recording the run can itself take longer than the grace period.
+    record.write(f"UPDATE clock SET now = {first} + 4000000 + 0 * :seq", "ok-0")
     assert record.check(drained=False).ok, record.check(drained=False)
-    record.write("UPDATE clock SET now = now + 10000000 + 0 * :seq", "ok-0")
+    record.write(f"UPDATE clock SET now = {last} + 6000000 + 0 * :seq", "ok-0")
     report = record.check(drained=False)
     assert {problem.rule for problem in report.problems} == {"overdue"}
     assert {problem.delivery for problem in report.problems} == open_ones

@@ -51,7 +51,8 @@ category `worker_lost`. The webhook is sent again with the same delivery ID, so 
 ## Method
 
 1. Start a receiver in a separate process. It logs each request before it responds.
-2. Run only webhooks or only jobs, with a {lease:g} s lease. Kill the process when it first reaches the failpoint.
+2. Run only webhooks or only jobs, with a {lease:g} s lease (6 s for `extend.before_commit`). Kill the process
+   when it first reaches the failpoint.
 3. Read the ledger and the logs of the receiver and handlers.
 4. Enqueue the rest of {events} events and {jobs} jobs, and run a new worker until all of them finish.
 5. Compare the logs with the ledger, and run `redrive verify`. Both checks passed after every run.

@@ -71,6 +71,9 @@ def tell(name: str, kind: str, folder: Path, process: Receiver, ledger: str = ""
     jobs = {_JOBS_ONLY[name]: 1} if name in _JOBS_ONLY else {"plain": 2}
     events = {"ok": whole.events["ok"]}
     first = replace(whole, jobs={}, events=events) if kind == WEBHOOK else replace(whole, events={}, jobs=jobs)
+    if name == "extend.before_commit":
+        # An idle heartbeat passes this failpoint too. The first one, a third of a lease in, must find the job running.
+        first = replace(first, lease=6.0)
     with Rig(folder, process, first) as rig:
         if name.startswith("enqueue."):
             assert rig.run("produce", f"{name}:1") == KILLED, rig.complaints()
