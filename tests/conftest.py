@@ -6,7 +6,7 @@ import gc
 import logging
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING
 
 import pytest
@@ -31,6 +31,29 @@ def pytest_configure() -> None:
     # How long an example takes says how busy the machine is, and nothing about the code.
     settings.register_profile("redrive", deadline=None)
     settings.load_profile("redrive")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem() -> Generator[None, object, object]:
+    """Expand a ``full_except`` mark into a ``full`` mark on each case that it does not name."""
+    cases = yield
+    if isinstance(cases, list) and cases and (mark := cases[0].get_closest_marker("full_except")):
+        kept = {case for wanted in mark.args for case in _default_cases(cases, wanted)}
+        for case in set(cases) - kept:
+            case.add_marker(pytest.mark.full)
+    return cases
+
+
+def _default_cases(cases: list[pytest.Function], wanted: str) -> list[pytest.Function]:
+    """Return the cases with a parameter ID. Fail if there are none, or the test would silently leave `make test`."""
+    ids = {
+        case: case.callspec.id for case in cases if hasattr(case, "callspec") and not case.get_closest_marker("full")
+    }
+    found = [case for case, name in ids.items() if f"-{wanted}-" in f"-{name}-"]
+    if not found:
+        problem = f"full_except({wanted!r}) matches no case; choose from {list(ids.values())}"
+        raise pytest.Collector.CollectError(f"{cases[0].originalname}: {problem}")
+    return found
 
 
 def pytest_collection_finish() -> None:

@@ -65,6 +65,7 @@ def rejections(app: Redrive) -> dict[str, int]:
 
 
 @pytest.mark.promise("admission-ceilings")
+@pytest.mark.full_except("sqlite")
 def test_a_full_tenant_is_told_when_to_try_again_and_has_room_once_its_work_is_done(app: Redrive) -> None:
     allow(app, tenant("acme"), 2)
     app.enqueue_many([JobSpec("job", n, n, tenant="acme") for n in range(2)])
@@ -122,6 +123,7 @@ def test_a_publish_is_refused_for_one_full_destination(app: Redrive) -> None:
 
 
 @pytest.mark.parametrize("way", WAYS)
+@pytest.mark.full_except("psycopg")
 def test_a_refusal_leaves_the_caller_s_transaction_usable(url: str, way: str) -> None:
     async def main(app: Redrive) -> None:
         async with calling(url, way) as caller:
@@ -290,6 +292,7 @@ def place(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mo
     return made
 
 
+@pytest.mark.full_except("sqlite")
 def test_the_command_line_says_when_to_try_again(place: str) -> None:
     job = ("enqueue", "work", "1", "--allow-unknown", "--default-policy")
     with Redrive(place) as app:
@@ -316,6 +319,7 @@ def test_the_command_line_says_when_to_try_again(place: str) -> None:
 
 
 @pytest.mark.promise("admission-ceilings")
+@pytest.mark.full_except("sqlite")
 def test_a_publish_over_a_ceiling_names_its_destination(place: str) -> None:
     for name in ("shop", "other"):
         ok("destination", "add", name, "https://example.com/x", "--event-type", "*")

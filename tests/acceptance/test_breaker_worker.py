@@ -166,6 +166,7 @@ def test_a_destination_that_fails_keeps_no_other_back(tmp_path: Path) -> None:
 
 
 @pytest.mark.promise("told-to-wait", "paced-by-answers")
+@pytest.mark.full
 def test_a_receiver_that_takes_so_many_a_second_gets_all_of_them_at_its_pace(tmp_path: Path) -> None:
     """It answers 429 to the rest, and does not say when to come back."""
     most, began, taken = 25, time.monotonic(), Counter[int]()
@@ -188,6 +189,7 @@ def test_a_receiver_that_takes_so_many_a_second_gets_all_of_them_at_its_pace(tmp
 
 @pytest.mark.promise("credential-refused")
 @pytest.mark.parametrize("status", [401, 403, 407])
+@pytest.mark.full_except("403")
 def test_a_refused_credential_keeps_the_others_back_until_it_is_mended(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, status: int
 ) -> None:
@@ -233,6 +235,7 @@ def test_switched_off_breakers_never_open(tmp_path: Path) -> None:
 
 @pytest.mark.promise("breaker-counts-answers")
 @pytest.mark.parametrize("kind", ["retry", "refused"])
+@pytest.mark.full_except("refused")
 def test_what_says_nothing_of_a_destinations_health_opens_nothing(tmp_path: Path, kind: str) -> None:
     answers: dict[str, Reply] = {"retry": 429, "refused": 404}
     policy = Policy(max_attempts=3, base=MS, cap=2 * MS, max_age=2_000 * MS)
@@ -317,6 +320,7 @@ def test_what_has_not_started_at_a_credentials_other_destinations_goes_back_too(
         assert_verified(app)
 
 
+@pytest.mark.full
 def test_a_block_is_no_longer_than_the_policy_lets_a_target_ask(tmp_path: Path) -> None:
     """A target that asks for an hour under a policy that grants 300 ms: soon tried again, by this worker too."""
     calls: list[float] = []

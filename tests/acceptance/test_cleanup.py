@@ -12,6 +12,7 @@ from tests.acceptance.cli_rig import environment, finished, ok, run, spawn, unti
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
+@pytest.mark.full_except("sqlite")
 def test_what_is_old_goes_and_what_any_case_holds_stays(shop: Shop) -> None:
     old, young = shop.add("acme", 200, 5), shop.add("acme", 100, 5)
     other, whole = shop.add("other", 200, 3), shop.add("held", 300, 4)
@@ -56,6 +57,7 @@ def test_what_is_old_goes_and_what_any_case_holds_stays(shop: Shop) -> None:
 @pytest.mark.parametrize(
     ("tenants", "each", "batch", "kills"), [(4, 100, 20, 1), pytest.param(200, 1000, 250, 8, marks=pytest.mark.full)]
 )
+@pytest.mark.full
 def test_no_row_goes_while_it_is_held_whatever_is_killed(
     shop: Shop, tenants: int, each: int, batch: int, kills: int
 ) -> None:

@@ -62,6 +62,7 @@ def values(db: Swept, table: str, column: str = "id") -> list[object]:
 
 
 @postgres_only
+@pytest.mark.full
 def test_a_partitioned_table_expires_on_its_own_and_as_a_child(db: Swept) -> None:
     db.do(*BOOKINGS)
     adopt(db, "charge")
@@ -73,6 +74,7 @@ def test_a_partitioned_table_expires_on_its_own_and_as_a_child(db: Swept) -> Non
 
 
 @postgres_only
+@pytest.mark.full
 def test_a_partition_that_lacks_the_foreign_key_still_keeps_its_parents(db: Swept) -> None:
     db.do(*BOOKINGS)
     adopt(db, "booking")
@@ -81,6 +83,7 @@ def test_a_partition_that_lacks_the_foreign_key_still_keeps_its_parents(db: Swep
 
 
 @postgres_only
+@pytest.mark.full
 def test_a_single_partition_can_be_a_child(db: Swept) -> None:
     db.do(*BOOKINGS, "ALTER TABLE charge_new ADD FOREIGN KEY (booking_id) REFERENCES booking")
     adopt(db, "booking", children='[{ table = "charge_old", column = "booking_id" }]')
@@ -88,6 +91,7 @@ def test_a_single_partition_can_be_a_child(db: Swept) -> None:
     assert (values(db, "booking"), values(db, "charge")) == ([2, 4], [20, 40])
 
 
+@pytest.mark.full
 def test_django_style_sessions_and_log(db: Swept) -> None:
     db.do(
         f"CREATE TABLE login (token varchar(40) NOT NULL PRIMARY KEY, expire_date {db.time} NOT NULL)",
@@ -102,6 +106,7 @@ def test_django_style_sessions_and_log(db: Swept) -> None:
     assert (values(db, "login", "token"), values(db, "edit")) == (["live"], [2, 3])
 
 
+@pytest.mark.full_except("sqlite")
 def test_rails_style_polymorphic_children_and_holds(db: Swept) -> None:
     db.do(
         "CREATE TABLE posts (id bigint PRIMARY KEY, created_at timestamp NOT NULL)",

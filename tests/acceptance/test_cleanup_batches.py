@@ -49,6 +49,7 @@ def test_a_batch_goes_on_where_the_one_before_ended(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-gives-way")
+@pytest.mark.full
 def test_batches_take_about_as_long_as_they_are_meant_to(shop: Shop) -> None:
     sizes: list[int] = []
 
@@ -97,6 +98,7 @@ def test_who_places_a_hold_waits_for_a_batch_and_not_for_the_partition(shop: Sho
     assert sweep.held > 0
 
 
+@pytest.mark.full_except("sqlite")
 def test_the_plan_that_is_shown_is_the_batchs_own_and_goes_by_the_index(shop: Shop) -> None:
     shop.add("acme", 200, 3000)
     shop.do("ANALYZE")

@@ -67,6 +67,7 @@ def test_no_timeout_releases_the_guard_while_a_function_runs(shop: Shop) -> None
 
 
 @pytest.mark.promise("sweep-gives-way")
+@pytest.mark.full
 def test_a_batch_loses_a_deadlock_with_a_hold(shop: Shop) -> None:
     (note,) = shop.add("acme", 200)
     with Redrive(shop.url, cleanup={"notes": NOTES}) as app, ThreadPoolExecutor() as pool:
@@ -103,6 +104,7 @@ def test_a_deadlock_between_two_holds_is_still_reported(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-gives-way")
+@pytest.mark.full
 def test_a_job_starts_while_slow_partitions_are_running(shop: Shop) -> None:
     started, job_ran, release = list[Any](), threading.Event(), threading.Event()
 

@@ -29,6 +29,7 @@ YEAR = datetime(2026, 1, 1, tzinfo=UTC)
 
 @pytest.mark.promise("sweep-divided")
 @pytest.mark.parametrize("own_function", [False, True])
+@pytest.mark.full_except("sqlite-True", "postgres-False")
 def test_a_sweep_has_the_partitions_that_a_function_yields(shop: Shop, own_function: bool) -> None:
     asked: list[datetime] = []
 
@@ -74,6 +75,7 @@ def test_a_sweep_has_the_partitions_that_a_function_yields(shop: Shop, own_funct
 
 
 @pytest.mark.promise("sweep-divided")
+@pytest.mark.full
 def test_a_mistake_of_the_function_is_named_and_no_sweep_begins(tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.chdir(tmp_path)
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
@@ -107,6 +109,7 @@ def test_a_mistake_of_the_function_is_named_and_no_sweep_begins(tmp_path: Path, 
 
 
 @pytest.mark.promise("sweep-divided")
+@pytest.mark.full
 def test_what_a_function_yielded_stays_one_set_whatever_is_killed(shop: Shop) -> None:
     module = f"divided_{shop.engine.name}"  # one is imported once in a process
     (shop.folder / f"{module}.py").write_text(

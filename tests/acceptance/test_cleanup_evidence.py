@@ -23,6 +23,7 @@ def digest(secret: str, rows: Any) -> str:
 
 @pytest.mark.promise("sweep-receipts")
 @pytest.mark.parametrize("more", ["", 'anonymise = ["body"]\n'])
+@pytest.mark.full_except("sqlite-")
 def test_receipts_have_an_hmac_of_the_ids_which_nobody_guesses_without_the_key(shop: Shop, more: str) -> None:
     shop.do("ALTER TABLE note ADD COLUMN body TEXT", "CREATE TABLE line (id INTEGER PRIMARY KEY, note INTEGER)")
     shop.do("CREATE INDEX line_note ON line (note)")
@@ -43,6 +44,7 @@ def test_receipts_have_an_hmac_of_the_ids_which_nobody_guesses_without_the_key(s
 
 
 @pytest.mark.promise("sweep-report")
+@pytest.mark.full
 def test_a_report_has_the_versions_of_policy_and_holds_the_failures_and_the_time(shop: Shop) -> None:
     shop.do("CREATE TABLE note_line (id INTEGER PRIMARY KEY, note_id INTEGER)")
     shop.refuse_notes_with_lines()
@@ -103,6 +105,7 @@ def test_held_rows_are_told_of_what_waits_and_of_what_was_cancelled(shop: Shop) 
 
 
 @pytest.mark.promise("sweep-report")
+@pytest.mark.full_except("sqlite")
 def test_a_tenant_whose_policy_was_switched_off_midway_is_not_called_clean(shop: Shop) -> None:
     notes = shop.add("acme", 200, 3)
     shop.place("acme", notes[0])
@@ -121,6 +124,7 @@ def test_a_tenant_whose_policy_was_switched_off_midway_is_not_called_clean(shop:
 
 
 @pytest.mark.promise("sweep-receipts")
+@pytest.mark.full
 def test_partitions_that_were_removed_are_found(shop: Shop) -> None:
     for tenant, count in (("acme", 5), ("banks", 2), ("quay", 3)):
         shop.add(tenant, 200, count)
@@ -137,6 +141,7 @@ def test_partitions_that_were_removed_are_found(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-no-ops")
+@pytest.mark.full
 def test_a_tenant_that_is_gone_is_told_from_one_without_old_rows(shop: Shop) -> None:
     shop.do("CREATE TABLE agency (id VARCHAR(40) PRIMARY KEY)", "INSERT INTO agency VALUES ('left'), ('quiet')")
     shop.settings(POLICY + TENANTS)

@@ -115,6 +115,7 @@ def kill_worker_mid_sweep(shop: Shop) -> None:
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize(("notes", "kills"), [(800, 1), pytest.param(8000, 4, marks=pytest.mark.full)])
+@pytest.mark.full_except("postgres-800-1")
 def test_holds_at_any_depth_survive_a_race_with_killed_workers(shop: Shop, notes: int, kills: int) -> None:
     shop.add("acme", 200, notes)
     shop.do(*SCHEMA)

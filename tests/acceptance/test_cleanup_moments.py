@@ -83,6 +83,7 @@ def test_a_hold_is_waited_for_however_its_tenant_is_spelled(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold", "sweep-divided")
+@pytest.mark.full
 def test_a_hold_is_waited_for_whatever_a_function_calls_its_tenant(shop: Shop) -> None:
     tenant = "7d444840-9dc0-11d1-b245-5ffdce74fad2"
     for table in ("note", "legal_hold"):
@@ -102,6 +103,7 @@ def test_a_hold_is_waited_for_whatever_a_function_calls_its_tenant(shop: Shop) -
     ("whole", "part"),
     [("PARTITION BY LIST (tenant_id)", "PARTITION OF legal_hold DEFAULT"), ("", "() INHERITS (legal_hold)")],
 )
+@pytest.mark.full
 def test_a_hold_is_waited_for_that_is_placed_in_a_part_of_the_table(shop: Shop, whole: str, part: str) -> None:
     shop.do(
         "DROP TABLE legal_hold",
@@ -140,6 +142,7 @@ def test_two_may_place_holds_on_a_tenants_rows_at_once(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-gives-way")
+@pytest.mark.full
 def test_a_batch_that_waits_for_a_row_gives_up_in_time_and_a_smaller_one_follows(shop: Shop) -> None:
     notes = shop.add("acme", 200, 8)
     waits = sa.text("SELECT virtualtransaction FROM pg_locks WHERE NOT granted")
@@ -158,6 +161,7 @@ def test_a_batch_that_waits_for_a_row_gives_up_in_time_and_a_smaller_one_follows
 
 
 @pytest.mark.promise("sweep-gives-way")
+@pytest.mark.full
 def test_a_batch_whose_statement_takes_too_long_is_followed_by_a_smaller_one(shop: Shop) -> None:
     sizes: list[int] = []
 
@@ -205,6 +209,7 @@ def test_a_row_that_is_moved_under_a_hold_stays(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
+@pytest.mark.full
 def test_a_case_that_is_closed_behind_the_cursor_frees_its_row(shop: Shop) -> None:
     notes = shop.add("acme", 200, 5)
     case = shop.place("acme", notes[-1])  # the oldest one comes first
@@ -224,6 +229,7 @@ def test_a_case_that_is_closed_behind_the_cursor_frees_its_row(shop: Shop) -> No
 
 
 @pytest.mark.promise("sweep-cancels-at-once")
+@pytest.mark.full
 def test_a_cancellation_waits_for_the_batch_that_runs(shop: Shop) -> None:
     shop.add("acme", 200, 4)
     begun, go = threading.Event(), threading.Event()
@@ -329,6 +335,7 @@ def test_what_makes_a_sweep_wait_is_read_from_the_server(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-reads-each-row-once")
+@pytest.mark.full
 def test_a_batch_reads_no_dead_rows_however_many_there_are(shop: Shop) -> None:
     shop.do("ALTER TABLE note SET (autovacuum_enabled = false)")
     shop.add("acme", 200, 2000)

@@ -35,6 +35,7 @@ def tenants(sweep: str = SWEEP) -> dict[str, Any]:
 
 
 @pytest.mark.promise("sweep-dead-tenant")
+@pytest.mark.full_except("sqlite")
 def test_one_tenant_that_cannot_be_cleaned_is_a_dead_letter_with_its_reason(shop: Shop) -> None:
     shop.do(*LINES)
     shop.refuse_notes_with_lines()
@@ -65,6 +66,7 @@ def test_one_tenant_that_cannot_be_cleaned_is_a_dead_letter_with_its_reason(shop
 
 
 @pytest.mark.promise("sweep-anonymises")
+@pytest.mark.full_except("sqlite")
 def test_columns_are_emptied_and_the_row_stays(shop: Shop) -> None:
     shop.do("ALTER TABLE note ADD COLUMN mail TEXT", "ALTER TABLE note ADD COLUMN body TEXT")
     old, young = shop.add("acme", 200, 3), shop.add("acme", 100, 1)
@@ -83,6 +85,7 @@ def test_columns_are_emptied_and_the_row_stays(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-narrows")
+@pytest.mark.full
 def test_a_policy_that_changes_after_a_sweep_began_only_narrows_it(shop: Shop) -> None:
     for tenant in ("a", "b", "c"):
         shop.add(tenant, 400, 2)
@@ -108,6 +111,7 @@ def test_a_policy_that_changes_after_a_sweep_began_only_narrows_it(shop: Shop) -
 
 
 @pytest.mark.promise("sweep-narrows")
+@pytest.mark.full_except("sqlite")
 def test_rows_that_were_to_be_anonymised_or_archived_are_not_deleted_by_a_policy_that_says_so_later(shop: Shop) -> None:
     shop.do("ALTER TABLE note ADD COLUMN mail TEXT", "ALTER TABLE note ADD COLUMN body TEXT")
     notes = set(shop.add("acme", 200, 3))
@@ -133,6 +137,7 @@ def test_rows_that_were_to_be_anonymised_or_archived_are_not_deleted_by_a_policy
 
 
 @pytest.mark.promise("sweep-no-ops")
+@pytest.mark.full
 def test_what_has_nothing_to_do_says_why_and_costs_no_retry(shop: Shop) -> None:
     shop.add("gone", 200, 2)
     shop.add("kept", 200, 2)
@@ -152,6 +157,7 @@ def test_what_has_nothing_to_do_says_why_and_costs_no_retry(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-cancels-at-once")
+@pytest.mark.full_except("sqlite")
 def test_a_cancelled_sweep_deletes_nothing_more_and_can_be_resumed(shop: Shop) -> None:
     shop.settings(POLICY + "partition = 2\n")
     shop.add("acme", 200, 5)
@@ -183,6 +189,7 @@ def test_a_cancelled_sweep_deletes_nothing_more_and_can_be_resumed(shop: Shop) -
 
 
 @pytest.mark.promise("sweep-one-set")
+@pytest.mark.full
 def test_partitions_are_one_set_whatever_is_killed_and_however_many_admit(shop: Shop) -> None:
     shop.settings(POLICY + "partition = 10\n")
     shop.add("whale", 200, 45)
@@ -202,6 +209,7 @@ def test_partitions_are_one_set_whatever_is_killed_and_however_many_admit(shop: 
 
 
 @pytest.mark.promise("sweep-marker")
+@pytest.mark.full
 def test_an_answer_that_was_lost_behind_the_commit_has_no_second_effect(shop: Shop) -> None:
     shop.add("acme", 200, 3)
     ok("sweep", "run", "notes", "--at", AT)
@@ -214,6 +222,7 @@ def test_an_answer_that_was_lost_behind_the_commit_has_no_second_effect(shop: Sh
 
 
 @pytest.mark.promise("sweep-fails-closed")
+@pytest.mark.full_except("sqlite")
 def test_nothing_goes_where_holds_cannot_be_read(shop: Shop) -> None:
     notes = shop.add("acme", 200, 3)
     ok("sweep", "run", "notes", "--at", AT)
@@ -245,6 +254,7 @@ def test_nothing_goes_where_placing_a_hold_would_not_wait(database: str, tmp_pat
 
 
 @pytest.mark.promise("retention-check")
+@pytest.mark.full
 def test_the_live_schema_is_looked_at_first(shop: Shop) -> None:
     assert "no problems found" in ok("retention", "check").out
     shop.do(
@@ -266,6 +276,7 @@ def test_the_live_schema_is_looked_at_first(shop: Shop) -> None:
 
 
 @pytest.mark.promise("retention-check")
+@pytest.mark.full
 def test_what_would_go_with_a_child_is_found_too(shop: Shop) -> None:
     shop.do(
         "CREATE TABLE line (id INTEGER PRIMARY KEY, note INTEGER REFERENCES note (id))",
@@ -279,6 +290,7 @@ def test_what_would_go_with_a_child_is_found_too(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-receipts")
+@pytest.mark.full_except("postgres")
 def test_receipts_that_were_changed_or_removed_are_found(shop: Shop) -> None:
     shop.settings(POLICY + "batch = 2\n")
     shop.add("acme", 200, 6)
@@ -296,6 +308,7 @@ def test_receipts_that_were_changed_or_removed_are_found(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-waits-for-health")
+@pytest.mark.full
 def test_a_sweep_waits_while_the_database_has_other_worries(shop: Shop) -> None:
     shop.do("CREATE TABLE worry (now BOOLEAN)", "INSERT INTO worry VALUES (TRUE)")
     shop.settings(POLICY + 'health = { query = "SELECT now FROM worry", vacuum = true, replica_lag = "10s" }\n')
@@ -309,6 +322,7 @@ def test_a_sweep_waits_while_the_database_has_other_worries(shop: Shop) -> None:
 
 
 @pytest.mark.promise("sweep-function")
+@pytest.mark.full_except("sqlite")
 def test_a_function_does_away_with_rows_in_the_batchs_transaction(shop: Shop) -> None:
     archived: list[int] = []
 
@@ -336,6 +350,7 @@ def test_a_function_does_away_with_rows_in_the_batchs_transaction(shop: Shop) ->
 
 @pytest.mark.promise("sweep-fails-closed")
 @pytest.mark.parametrize("batch", [1000, 3], ids=["part of a batch", "whole batches"])
+@pytest.mark.full
 def test_rows_that_a_trigger_keeps_are_told_and_not_tried_for_ever(
     batch: int, tmp_path: Path, monkeypatch: Any
 ) -> None:
@@ -354,6 +369,7 @@ def test_rows_that_a_trigger_keeps_are_told_and_not_tried_for_ever(
 
 
 @pytest.mark.promise("sweep-forecast")
+@pytest.mark.full
 def test_how_long_a_sweep_takes_is_said_and_that_its_schedule_leaves_it_too_little_time(shop: Shop) -> None:
     assert "no estimate" in ok("sweep", "forecast", "notes").out
     for number in range(3):
@@ -386,6 +402,7 @@ def test_how_long_a_sweep_takes_is_said_and_that_its_schedule_leaves_it_too_litt
 
 
 @pytest.mark.promise("sweep-forecast")
+@pytest.mark.full
 def test_a_sweep_that_has_just_begun_is_foretold_by_the_one_before(shop: Shop) -> None:
     shop.add("acme", 200, 1)
     ok("sweep", "run", "notes", "--at", AT)
@@ -419,6 +436,7 @@ def test_what_a_partition_waited_between_its_batches_is_no_work(shop: Shop) -> N
 
 
 @pytest.mark.promise("sweep-forecast")
+@pytest.mark.full
 def test_a_sweep_and_its_partitions_wait_for_their_turn_for_months(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

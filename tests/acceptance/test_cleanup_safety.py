@@ -69,6 +69,7 @@ def test_plan_and_check_count_every_table_and_hold(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize("keep", ['"84m"', "3650"])
+@pytest.mark.full_except("3650")
 def test_a_period_under_one_day_warns_in_check_plan_and_run(shop: Shop, keep: str) -> None:
     shop.settings(CHILDREN.replace('"180d"', keep))
     for command in (("retention", "check"), ("sweep", "plan"), ("sweep", "run")):
@@ -78,6 +79,7 @@ def test_a_period_under_one_day_warns_in_check_plan_and_run(shop: Shop, keep: st
 
 
 @pytest.mark.parametrize("interface", ["cli", "api", "console"])
+@pytest.mark.full_except("api")
 def test_a_scheduled_sweep_over_max_share_waits_for_an_audited_confirmation(shop: Shop, interface: str) -> None:
     shop.settings(LIMITED + SCHEDULE)
     ok("schedule", "run", "yearly", "--at", AT)
@@ -135,6 +137,7 @@ def backlog() -> tuple[float, bool]:
     return page("redrive_sweep_overdue_rows", policy="notes"), completed > 0
 
 
+@pytest.mark.full
 def test_a_blocked_row_shows_the_sweep_as_incomplete_everywhere(shop: Shop) -> None:
     shop.settings(POLICY + SCHEDULE)
     assert backlog() == (5, False)

@@ -47,6 +47,7 @@ def test_up_serves_the_console_and_tells_a_link(folder: Path) -> None:
 
 
 @pytest.mark.promise("console-beside-up")
+@pytest.mark.full
 def test_up_works_without_the_console_and_says_how_to_get_it(folder: Path) -> None:
     (folder / "blocked").mkdir()
     (folder / "blocked" / "sitecustomize.py").write_text(

@@ -241,6 +241,7 @@ def sentence(delivery: str) -> str:
 
 
 @pytest.mark.promise("cancel-waiting", "cli-commands", "cli-dead-verdict")
+@pytest.mark.full
 def test_sentences_of_what_has_ended(folder: Path, local: Receiver) -> None:
     local.answers["/down"] = 501
     quick = ("--allow-http", "--max-attempts", "3", "--base", "1ms", "--floor", "0", "--cap", "2ms")
@@ -288,6 +289,7 @@ def test_sentences_of_what_has_ended(folder: Path, local: Receiver) -> None:
     assert "order.paid 1 → orders" in ok("delivery", "timeline", hook).out
 
 
+@pytest.mark.full
 def test_sentences_of_what_waits(folder: Path, local: Receiver) -> None:
     later = enqueue(1, "later", "--delay", "1h")
     due = enqueue(1, "due")
@@ -303,6 +305,7 @@ def test_sentences_of_what_waits(folder: Path, local: Receiver) -> None:
 
 
 @pytest.mark.promise("cancel-leased-delivered-wins")
+@pytest.mark.full
 def test_the_sentence_of_what_is_running(folder: Path) -> None:
     delivery = ok("enqueue", "hang", "2", "--key", "1", "--app", "shop:app", "-o", "json").json["delivery"]
     worker = spawn("worker", "--app", "shop:app", "--drain", "10s", cwd=folder)
@@ -321,6 +324,7 @@ def test_the_sentence_of_what_is_running(folder: Path) -> None:
 
 
 @pytest.mark.promise("search-keyset", "job-scope", "cli-output")
+@pytest.mark.full
 def test_filters_and_pages(folder: Path, local: Receiver) -> None:
     ok("destination", "add", "orders", local.url("/ok"), "--allow-http", "--tenant", "acme")
     for number in range(3):
@@ -363,6 +367,7 @@ def test_filters_and_pages(folder: Path, local: Receiver) -> None:
 
 
 @pytest.mark.promise("cli-commands", "cli-dead-count")
+@pytest.mark.full
 def test_dead_letters_are_counted_and_listed_alike(folder: Path) -> None:
     for number in range(3):
         enqueue("permanent", f"p{number}", "--destination", "db")
@@ -422,6 +427,7 @@ def test_cancel_needs_a_yes_and_a_reason(folder: Path) -> None:
 
 
 @pytest.mark.promise("cli-commands")
+@pytest.mark.full
 def test_status_says_what_is_wrong_first(folder: Path, local: Receiver) -> None:
     def first() -> str:
         assert " | " in ok("status", "-o", "json").json["explanation"]
@@ -447,6 +453,7 @@ def test_status_says_what_is_wrong_first(folder: Path, local: Receiver) -> None:
 
 
 @pytest.mark.promise("verify-folds", "cli-commands")
+@pytest.mark.full
 def test_verify_is_clean_and_then_is_not(folder: Path) -> None:
     delivery = enqueue("permanent", "k")
     work(folder)

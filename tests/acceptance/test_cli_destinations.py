@@ -212,6 +212,7 @@ def test_the_hint_of_a_refusal_names_everything_an_operator_must_allow(folder: P
         ["--max-attempts", "3", "--jitter", "full", "--base", TOKEN],
     ],
 )
+@pytest.mark.full_except("more0")
 def test_a_secret_itself_is_refused_and_never_echoed(folder: Path, more: list[str]) -> None:
     ok("destination", "add", "there", "https://example.com/")
     for line in (["add", "orders", "https://example.com/"], ["change", "there"], ["rotate-secret", "there"]):
@@ -248,6 +249,7 @@ def test_generated_secrets_are_in_a_private_file_and_nowhere_else(folder: Path, 
 
 
 @pytest.mark.promise("signing-rotation")
+@pytest.mark.full
 def test_rotation_signs_with_both_for_the_overlap(folder: Path, local: Receiver) -> None:
     add("orders", local.url("/ok"), "--generate-secret", "old")
     ran = ok("destination", "rotate-secret", "orders", "--generate-secret", "new", "--overlap", "1h")
@@ -263,6 +265,7 @@ def test_rotation_signs_with_both_for_the_overlap(folder: Path, local: Receiver)
 
 
 @pytest.mark.promise("cli-destination-test")
+@pytest.mark.full
 def test_the_test_sends_one_signed_request_and_leaves_nothing(folder: Path, local: Receiver) -> None:
     add("orders", local.url("/ok"), "--generate-secret", "s")
     connection = sqlite3.connect("redrive.db")
@@ -281,6 +284,7 @@ def test_the_test_sends_one_signed_request_and_leaves_nothing(folder: Path, loca
 
 
 @pytest.mark.promise("files-as-people-save-them")
+@pytest.mark.full
 def test_the_secret_that_cannot_be_used_is_named(folder: Path, local: Receiver) -> None:
     (folder / "new").write_text(f" {SECRET}\n")  # with a space before it, as receivers take it too
     (folder / "old").write_text("swordfish\n")
@@ -294,6 +298,7 @@ def test_the_secret_that_cannot_be_used_is_named(folder: Path, local: Receiver) 
 
 
 @pytest.mark.promise("cli-destination-test")
+@pytest.mark.full
 def test_the_test_says_why_it_was_not_delivered(folder: Path, local: Receiver) -> None:
     local.answers.update({"/down": 503, "/gone": 410})
     add("down", local.url("/down"))
@@ -319,6 +324,7 @@ def test_the_test_says_why_it_was_not_delivered(folder: Path, local: Receiver) -
 
 
 @pytest.mark.promise("disabled-held", "cli-commands")
+@pytest.mark.full
 def test_disable_holds_and_enable_releases(local: Receiver) -> None:
     add("orders", local.url("/ok"))
     ok("publish", "order.paid", "{}", "--event-id", "1")
@@ -334,6 +340,7 @@ def test_disable_holds_and_enable_releases(local: Receiver) -> None:
 
 
 @pytest.mark.promise("receiver-duplicate")
+@pytest.mark.full
 def test_what_receivers_called_duplicates_is_shown(local: Receiver) -> None:
     add("orders", local.url("/ok"))
     assert "duplicates" not in ok("status").out
@@ -366,6 +373,7 @@ def test_a_destructive_command_needs_a_yes(local: Receiver) -> None:
 
 
 @pytest.mark.promise("publish-schema")
+@pytest.mark.full
 def test_schemas(folder: Path, local: Receiver) -> None:
     add("orders", local.url("/ok"))
     (folder / "schema.json").write_text('{"type": "object", "required": ["order"]}')

@@ -36,6 +36,7 @@ def saved(text: str, encoding: str) -> bytes:
 
 @pytest.mark.promise("files-as-people-save-them")
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le"])
+@pytest.mark.full_except("utf-16-le")
 def test_files_saved_on_windows_are_read(folder: Path, encoding: str) -> None:
     (folder / "redrive.toml").write_bytes(saved('environment = "prod"\ntenant = "acme"\n', encoding))
     (folder / "order.json").write_bytes(saved('{"order": "Ä-1"}\n', encoding))
@@ -80,6 +81,7 @@ def test_what_is_wrong_with_a_file_is_said_with_its_place(folder: Path, argument
 
 
 @pytest.mark.parametrize("arguments", [["publish", "a", "-", "--unique"], ["doctor", "--from", "-"]])
+@pytest.mark.full_except("arguments1")
 def test_a_closed_stdin_is_named(folder: Path, arguments: list[str]) -> None:
     ok("init")
     closed = ["sh", "-c", 'exec "$@" <&-', "sh", *command(*arguments)]
@@ -211,6 +213,7 @@ def test_the_lines_that_a_refusal_asks_for_are_toml(folder: Path) -> None:
     ok("destination", "add", "local", "http://127.0.0.1:8080/", "--allow-http")
 
 
+@pytest.mark.full
 def test_a_full_disk_and_a_closed_output_are_no_defect(folder: Path) -> None:
     ok("init")
     with Path("/dev/full").open("w") as full:
@@ -255,6 +258,7 @@ def test_why_a_handler_fails_is_logged_though_dict_config_came_later(caplog: pyt
     assert "KeyError: 'street'" in caplog.text
 
 
+@pytest.mark.full
 def test_flags_are_shown_as_they_are_typed() -> None:
     for asked in (["pause", "--help"], ["limit", "--help"], ["--help"]):
         shown = ok(*asked).out

@@ -46,6 +46,7 @@ def enqueue(key: str, *more: str, handler: str = "work", payload: str = "1") -> 
 
 
 @pytest.mark.promise("worker-burst")
+@pytest.mark.full_except("sqlite")
 def test_a_burst_ends_with_0_and_prints_when_the_next_is_due(ledger: str, tmp_path: Path) -> None:
     ran = call("worker", *JOBS, "--burst", cwd=tmp_path)
     assert (ran.code, ran.out) == (0, "no pending deliveries\n")
@@ -69,6 +70,7 @@ def test_a_burst_ends_with_0_and_prints_when_the_next_is_due(ledger: str, tmp_pa
 
 
 @pytest.mark.promise("worker-burst")
+@pytest.mark.full
 def test_a_worker_that_ends_says_what_is_due_for_others(ledger: str, tmp_path: Path) -> None:
     for number in range(3):
         enqueue(str(number), handler="else")
@@ -89,6 +91,7 @@ def test_a_worker_that_ends_says_what_is_due_for_others(ledger: str, tmp_path: P
 
 
 @pytest.mark.promise("worker-burst")
+@pytest.mark.full
 def test_a_burst_of_several_processes_says_it_once(ledger: str, tmp_path: Path) -> None:
     for number in range(4):
         enqueue(str(number), handler="hang", payload="0.3")
@@ -99,6 +102,7 @@ def test_a_burst_of_several_processes_says_it_once(ledger: str, tmp_path: Path) 
 
 
 @pytest.mark.promise("status-due")
+@pytest.mark.full
 def test_what_gates_keep_back_starts_no_burst_and_is_told_by_one(ledger: str, tmp_path: Path) -> None:
     for number in range(3):
         enqueue(str(number), "--tenant", "acme")
@@ -119,6 +123,7 @@ def test_what_gates_keep_back_starts_no_burst_and_is_told_by_one(ledger: str, tm
 
 
 @pytest.mark.promise("worker-burst")
+@pytest.mark.full
 def test_a_worker_that_is_stopped_does_not_say_that_nothing_is_left(ledger: str, tmp_path: Path) -> None:
     enqueue("a", "--tenant", "acme")
     ok("pause", "--tenant", "acme", "--reason", "deploy", "--actor", "ops")
@@ -133,6 +138,7 @@ def test_a_worker_that_is_stopped_does_not_say_that_nothing_is_left(ledger: str,
 
 
 @pytest.mark.parametrize("processes", ["1", "2"])
+@pytest.mark.full
 def test_a_burst_that_is_stopped_says_nothing_of_the_next(tmp_path: Path, processes: str) -> None:
     (tmp_path / "shop.py").write_text(APP)
     (tmp_path / "redrive.toml").write_text('app = "shop:app"\n')
@@ -172,6 +178,7 @@ def test_what_makes_no_sense_is_refused(ledger: str, arguments: tuple[str, ...],
 
 
 @pytest.mark.promise("status-due")
+@pytest.mark.full_except("sqlite")
 def test_an_autoscaler_asks_in_one_line(ledger: str) -> None:
     ran = ok("status", "--due", "-o", "json")
     assert ran.out.count("\n") == 1
@@ -206,6 +213,7 @@ def test_an_autoscaler_asks_in_one_line(ledger: str) -> None:
 
 
 @pytest.mark.promise("worker-registry")
+@pytest.mark.full
 def test_the_register_shows_who_works_and_who_is_gone(ledger: str, tmp_path: Path) -> None:
     assert ok("worker", "list").out == ""
     enqueue("a", handler="hang", payload="30")
@@ -234,6 +242,7 @@ def test_the_register_shows_who_works_and_who_is_gone(ledger: str, tmp_path: Pat
 
 
 @pytest.mark.promise("envelope-list")
+@pytest.mark.full_except("sqlite")
 def test_an_operator_sees_which_decoders_live_work_needs(ledger: str) -> None:
     empty = ok("envelope", "list")
     assert (empty.out, "no worker" in empty.err) == ("", True)
@@ -258,6 +267,7 @@ def test_an_operator_sees_which_decoders_live_work_needs(ledger: str) -> None:
 
 
 @pytest.mark.promise("deploy-old-worker-leaves")
+@pytest.mark.full
 def test_a_worker_leaves_a_ledger_that_a_newer_release_broke(ledger: str, tmp_path: Path) -> None:
     process = spawn("worker", *JOBS, cwd=tmp_path)
     try:
@@ -275,6 +285,7 @@ def test_a_worker_leaves_a_ledger_that_a_newer_release_broke(ledger: str, tmp_pa
     assert execute(ledger, "SELECT count(*) FROM {s}worker WHERE stopped_at IS NULL") == [(0,)], "it ended in order"
 
 
+@pytest.mark.full
 def test_the_ledger_may_be_named_by_a_flag_too(ledger: str, tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").unlink()
     enqueue("a", "--ledger", ledger)

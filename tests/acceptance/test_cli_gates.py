@@ -36,6 +36,7 @@ def paused() -> list[tuple[str, str]]:
 
 
 @pytest.mark.promise("gates-by-name")
+@pytest.mark.full
 def test_a_destination_is_found_whichever_tenant_has_it() -> None:
     shop = add("shop", "two")
     ok("publish", "order.paid", "{}", "--event-id", "1", "--tenant", "two")
@@ -50,6 +51,7 @@ def test_a_destination_is_found_whichever_tenant_has_it() -> None:
 
 @pytest.mark.promise("gates-by-name")
 @pytest.mark.parametrize("command", [("pause", *WHY), ("limit", "set", "--rate", "1/s")], ids=lambda words: words[0])
+@pytest.mark.full
 def test_a_destinations_name_is_never_taken_for_another(command: tuple[str, ...]) -> None:
     add("dok", "one")
     dok = add("dok", "two")
@@ -72,6 +74,7 @@ def test_a_destinations_name_is_never_taken_for_another(command: tuple[str, ...]
 
 @pytest.mark.promise("gates-by-name")
 @pytest.mark.parametrize("kind", ["handler", "tenant", "credential"])
+@pytest.mark.full_except("sqlite-tenant")
 def test_an_unseen_name_is_refused_by_a_pause_and_warned_of_by_a_limit(kind: str) -> None:
     add("shop", "trial", "--credential-scope", "trial")
     ok("enqueue", "trial", "1", "--key", "a", *JOB)
@@ -100,6 +103,7 @@ def test_what_handlers_call_their_own_is_known_by_its_work_or_named_as_it_is() -
 
 
 @pytest.mark.promise("gates-by-name")
+@pytest.mark.full
 def test_a_gate_of_a_name_that_was_registered_later_can_be_opened() -> None:
     ok("pause", "--destination", "acme", "--as-is", *WHY)
     ok("limit", "set", "--destination", "acme", "--rate", "1/s")
@@ -125,6 +129,7 @@ def test_a_gate_of_a_name_that_was_registered_later_can_be_opened() -> None:
 
 
 @pytest.mark.promise("gates-by-name")
+@pytest.mark.full
 def test_destinations_of_one_name_are_told_apart_wherever_gates_are_listed() -> None:
     found = {add("dok", tenant): ("dok", tenant) for tenant in ("one", "two")} | {add("acme"): ("acme", "default")}
     for identity in found:
@@ -141,6 +146,7 @@ def test_destinations_of_one_name_are_told_apart_wherever_gates_are_listed() -> 
 
 
 @pytest.mark.promise("gates-by-name")
+@pytest.mark.full
 def test_a_pause_says_how_it_is_undone() -> None:
     add("dok", "one")
     add("dok", "two")

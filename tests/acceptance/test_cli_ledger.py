@@ -217,6 +217,7 @@ def test_another_scheme_is_told_both_that_there_are(url: str) -> None:
     assert "postgresql://user@host/database (no +driver)" in ran.error["hint"]
 
 
+@pytest.mark.full
 def test_several_hosts_are_tried_in_turn(ledger: str, postgres: PostgresServer) -> None:
     several = ledger.replace(f"127.0.0.1:{postgres.port}", f"127.0.0.1:1,127.0.0.1:{postgres.port}")
     shown = several.replace(f":{PASSWORD}", "")
@@ -288,6 +289,7 @@ def test_a_missing_driver_says_what_to_install(monkeypatch: pytest.MonkeyPatch) 
 
 
 @pytest.mark.promise("postgres-check")
+@pytest.mark.full
 def test_check_says_what_is_wrong_with_the_server_and_what_to_do(ledger: str) -> None:
     shown = found()
     assert shown["schema"]["advice"] == "run: redrive init"
@@ -328,6 +330,7 @@ def test_check_says_what_a_user_lacks(ledger: str) -> None:
 
 
 @pytest.mark.promise("postgres-pooler")
+@pytest.mark.full
 def test_check_sees_a_pooler_that_shares_sessions(ledger: str, postgres: PostgresServer) -> None:
     ok("init")
     database = ledger.rpartition("/")[2]
@@ -346,6 +349,7 @@ def test_check_sees_a_pooler_that_shares_sessions(ledger: str, postgres: Postgre
 
 @pytest.mark.promise("postgres-settings-hold")
 @pytest.mark.parametrize("settings", [{}, {"ignore_startup_parameters": "options"}], ids=["refuses", "drops"])
+@pytest.mark.full_except("refuses")
 def test_pooled_mode_is_selected_automatically(ledger: str, postgres: PostgresServer, settings: dict[str, str]) -> None:
     """As RDS Proxy and Neon do. Without its settings a session would wait for a lock for ever."""
     ok("init")
@@ -401,6 +405,7 @@ def test_each_poolers_refusal_is_understood(refusal: str) -> None:
 
 
 @pytest.mark.promise("postgres-check")
+@pytest.mark.full
 def test_check_of_a_file(folder: Path) -> None:
     assert run("check").code == 1
     (folder / "redrive.db").touch()
@@ -428,6 +433,7 @@ def test_check_of_a_file(folder: Path) -> None:
         ("3.52.0", "ok"),
     ],
 )
+@pytest.mark.full_except("3.44.6-ok")
 def test_check_names_the_versions_that_lose_commits_beside_a_checkpoint(
     monkeypatch: pytest.MonkeyPatch, version: str, state: str
 ) -> None:

@@ -54,6 +54,7 @@ def audit(url: str) -> list[tuple[Any, ...]]:
 
 
 @pytest.mark.promise("limits-at-run-time")
+@pytest.mark.full_except("sqlite")
 def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:
     assert ok("limit", "list", "-o", "json").json == {"items": []}
     assert "no limits" in run("limit", "list").err
@@ -115,6 +116,7 @@ def test_limits_are_set_listed_changed_and_cleared(ledger: str) -> None:
         (["--tenant", "a", "--rate", "1/s", "--reason", " "], "reason is required", None),
     ],
 )
+@pytest.mark.full_except("sqlite-arguments0")
 def test_a_wrong_limit_says_what_to_do_and_changes_nothing(
     ledger: str, arguments: list[str], message: str, hint: str | None
 ) -> None:
@@ -126,6 +128,7 @@ def test_a_wrong_limit_says_what_to_do_and_changes_nothing(
     assert audit(ledger) == []
 
 
+@pytest.mark.full
 def test_a_destination_goes_by_name_or_id_and_a_handlers_own_by_what_it_is_called(ledger: str) -> None:
     ok("destination", "add", "acme", "https://example.com/a", "--tenant", "t1", "--no-input")
     made = ok("destination", "show", "acme", "--tenant", "t1", "-o", "json").json
@@ -143,6 +146,7 @@ def test_a_destination_goes_by_name_or_id_and_a_handlers_own_by_what_it_is_calle
     assert (unknown.code, unknown.error["code"]) == (1, "not_found")
 
 
+@pytest.mark.full_except("sqlite")
 def test_a_blocked_gate_is_listed_and_let_go_with_a_reason(ledger: str) -> None:
     with Redrive(ledger) as app:
         until = app.ledger.estimate() + 3_600_000_000
@@ -159,6 +163,7 @@ def test_a_blocked_gate_is_listed_and_let_go_with_a_reason(ledger: str) -> None:
 
 
 @pytest.mark.promise("limits-at-run-time")
+@pytest.mark.full
 def test_one_limit_is_taken_away_while_the_others_stay(ledger: str, tmp_path: Path) -> None:
     acme = ("limit", "set", "--tenant", "acme")
     ok(*acme, "--rate", "10/s", "--burst", "7", "--concurrency", "4", "--weight", "3", "--max-waiting", "9")
@@ -185,6 +190,7 @@ def work(folder: Path) -> None:
     assert ran.code == 0, ran
 
 
+@pytest.mark.full
 def test_a_worker_puts_the_files_limits_in_force_and_an_operators_stay(ledger: str, tmp_path: Path) -> None:
     configure(tmp_path, ledger, TABLES)
     ok("limit", "set", "--handler", "work", "--concurrency", "9")
@@ -235,6 +241,7 @@ def test_config_shows_limits_and_where_they_come_from(ledger: str, tmp_path: Pat
 
 
 @pytest.mark.promise("permits-before-reservation")
+@pytest.mark.full
 def test_what_waits_for_a_limit_costs_no_attempt_and_goes_on_when_it_is_lifted(ledger: str, tmp_path: Path) -> None:
     ok("limit", "set", "--tenant", "acme", "--rate", "1/h", "--burst", "2")
     known = ("--allow-unknown", "--default-policy")
@@ -262,6 +269,7 @@ def test_what_waits_for_a_limit_costs_no_attempt_and_goes_on_when_it_is_lifted(l
             assert finished(process).code == 0
 
 
+@pytest.mark.full_except("sqlite")
 def test_an_applications_own_limits_hold_while_it_works(ledger: str) -> None:
     limits = {"tenant": {"acme": {"rate": "1/h", "burst": 1}}, Gate(GateKind.HANDLER, "work"): Limit(concurrency=2)}
     with Redrive(ledger, limits=limits) as app:  # type: ignore[arg-type]

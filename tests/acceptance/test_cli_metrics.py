@@ -35,6 +35,7 @@ def worked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.mark.promise("metrics-outcomes")
+@pytest.mark.full
 def test_what_a_worker_did_is_there_when_it_is_gone(worked: Path) -> None:
     page = read(ok("metrics").out)
     assert page.all("redrive_attempts_total", "handler", "outcome") == {
@@ -46,6 +47,7 @@ def test_what_a_worker_did_is_there_when_it_is_gone(worked: Path) -> None:
 
 
 @pytest.mark.promise("metrics-served")
+@pytest.mark.full
 def test_metrics_are_served_until_somebody_stops_it(worked: Path) -> None:
     server = spawn("metrics", "--listen", "127.0.0.1:0", cwd=worked)
     assert server.stderr is not None
@@ -73,6 +75,7 @@ def test_a_ledger_that_cannot_be_read_is_an_answer_and_not_the_end(worked: Path)
 
 
 @pytest.mark.parametrize("address", ["here", "127.0.0.1:", "127.0.0.1:99999", ":-1"])
+@pytest.mark.full
 def test_an_address_that_is_none_is_refused(worked: Path, address: str) -> None:
     ran = run("metrics", "--listen", address)
     assert ran.code == 2

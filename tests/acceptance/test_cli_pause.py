@@ -73,6 +73,7 @@ def test_pause_and_resume_around_a_worker(folder: Path) -> None:
 
 
 @pytest.mark.promise("pause-in-force-at-once")
+@pytest.mark.full
 def test_every_face_shows_a_pause(folder: Path) -> None:
     delivery, other = enqueue("a"), enqueue("b", "--tenant", "other")
     made = ok(
@@ -118,6 +119,7 @@ def test_every_face_shows_a_pause(folder: Path) -> None:
     assert "(paused)" not in ok("envelope", "list").out
 
 
+@pytest.mark.full
 def test_destinations_are_marked_and_named(folder: Path) -> None:
     for name in ("orders", "bills"):
         ok("destination", "add", name, "https://example.com/x", "--tenant", "acme")
@@ -135,6 +137,7 @@ def test_destinations_are_marked_and_named(folder: Path) -> None:
     assert {item["name"]: item["paused"] for item in listed} == {"orders": True, "bills": True}
 
 
+@pytest.mark.full
 def test_faces_call_a_destination_by_its_name(folder: Path) -> None:
     orders = ("--destination", "orders", "--tenant", "acme")
     ok("destination", "add", "orders", "https://example.com/x", "--tenant", "acme")
@@ -154,6 +157,7 @@ def test_faces_call_a_destination_by_its_name(folder: Path) -> None:
     assert "dst_" not in shown
 
 
+@pytest.mark.full
 def test_everything_is_paused_and_said_first(folder: Path) -> None:
     paused = enqueue("a")
     ok("pause", "--all", "--reason", "incident 7")
@@ -171,6 +175,7 @@ def test_everything_is_paused_and_said_first(folder: Path) -> None:
 
 
 @pytest.mark.promise("console-doubts")
+@pytest.mark.full
 def test_resuming_tells_what_may_be_done_twice(folder: Path) -> None:
     with night(folder / "night.db") as here:
         here.destination("bank", policy=Policy(max_attempts=5, max_age=24 * HOUR, base=HOUR, cap=HOUR))
@@ -190,6 +195,7 @@ def test_resuming_tells_what_may_be_done_twice(folder: Path) -> None:
 
 
 @pytest.mark.promise("console-doubts")
+@pytest.mark.full
 def test_of_doubts_the_gate_is_asked_that_is_paused(folder: Path) -> None:
     """What handlers call so was paused before a destination was registered by that name."""
     orders = ("--destination", "orders")
@@ -220,6 +226,7 @@ def test_of_doubts_the_gate_is_asked_that_is_paused(folder: Path) -> None:
     ],
     ids=lambda value: " ".join(value) if isinstance(value, list) else "",
 )
+@pytest.mark.full_except("pause --all --reason  --")
 def test_wrong_command_lines_change_nothing(folder: Path, arguments: list[str], code: int, said: str) -> None:
     ran = run(*arguments, "-o", "json")
     assert (ran.code, ran.out) == (code, "")
@@ -239,6 +246,7 @@ def test_a_second_pause_says_by_whom_and_replaces_on_request(folder: Path) -> No
 
 
 @pytest.mark.promise("one-delivery-held")
+@pytest.mark.full
 def test_one_delivery_is_held_and_released(folder: Path) -> None:
     suspect, valid = enqueue("a"), enqueue("b")
     held = ok("delivery", "hold", suspect, "--reason", "suspect", "--actor", "ada")

@@ -97,6 +97,7 @@ def test_a_replay_warns_if_no_worker_is_running(shop: Path) -> None:
     assert re.search(r"^warning: .*redrive worker$", ran.err, re.MULTILINE)
 
 
+@pytest.mark.full
 def test_it_does_not_succeed_while_some_were_left_out(shop: Path) -> None:
     (one, *_) = (letter["delivery"] for letter in ok("dead", "list", "-o", "json").json["items"])
     ok("plan", "create", one, "--reason", "this one later")
@@ -160,6 +161,7 @@ def test_one_plans_another_approves_and_a_third_sees_why_it_halted_itself(shop: 
     assert "failed" in ok("plan", "items", redrive).out
 
 
+@pytest.mark.full
 def test_a_release_is_halted_slowed_and_ended(shop: Path) -> None:
     redrive = ok("plan", "create", *ACCOUNTING, "--reason", "new secret", "--canary", "0", "-o", "json").json["id"]
     ok("release", "start", redrive)
@@ -181,6 +183,7 @@ def test_a_release_is_halted_slowed_and_ended(shop: Path) -> None:
 
 
 @pytest.mark.promise("redrive-halt-resume")
+@pytest.mark.full
 def test_nothing_begins_any_more_within_a_second_of_a_halt(shop: Path) -> None:
     """While a worker releases two a second; it takes the time in which three more would have begun."""
     plan = ("plan", "create", *ACCOUNTING, "--reason", "new secret", "--canary", "0", "--rate", "2/s", "-o", "json")
@@ -204,6 +207,7 @@ def test_nothing_begins_any_more_within_a_second_of_a_halt(shop: Path) -> None:
 
 
 @pytest.mark.promise("dead-discard")
+@pytest.mark.full
 def test_what_is_not_to_come_back_is_closed_with_a_reason(shop: Path) -> None:
     first, second, *_ = (letter["delivery"] for letter in ok("dead", "list", "-o", "json").json["items"])
     assert "--reason" in run("dead", "discard", first).err
@@ -226,6 +230,7 @@ def test_what_is_not_to_come_back_is_closed_with_a_reason(shop: Path) -> None:
 
 
 @pytest.mark.promise("redrive-by-people")
+@pytest.mark.full
 def test_a_script_sends_nothing_again_that_nobody_has_mended(shop: Path) -> None:
     again = (
         "replay",

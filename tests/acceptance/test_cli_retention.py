@@ -51,6 +51,7 @@ def checked() -> Any:
 
 
 @pytest.mark.promise("retention-in-chunks")
+@pytest.mark.full_except("sqlite")
 def test_purge_counts_takes_and_says_what_is_in_force(ledger: str, tmp_path: Path) -> None:
     (tmp_path / "redrive.toml").write_text(TABLE)
     would = data("purge", "--dry-run")
@@ -73,6 +74,7 @@ def test_purge_counts_takes_and_says_what_is_in_force(ledger: str, tmp_path: Pat
 
 
 @pytest.mark.promise("identity-tombstone-horizon")
+@pytest.mark.full
 def test_the_deduplication_window_is_stated(ledger: str, tmp_path: Path) -> None:
     found = checked()
     assert found["state"] == "ok"
@@ -88,6 +90,7 @@ def test_the_deduplication_window_is_stated(ledger: str, tmp_path: Path) -> None
 
 
 @pytest.mark.promise("retention-by-disposition")
+@pytest.mark.full_except("sqlite")
 def test_without_rules_nothing_is_taken(ledger: str, tmp_path: Path) -> None:
     refused = run("purge")
     assert refused.code == 2

@@ -156,6 +156,7 @@ def test_an_unknown_setting_stops_every_command(folder: Path, file: str, text: s
 
 
 @pytest.mark.promise("no-authorities")
+@pytest.mark.full
 def test_check_tells_of_a_host_without_authorities(monkeypatch: pytest.MonkeyPatch) -> None:
     def found() -> tuple[str, str]:
         checks = {one["check"]: one for one in ok("check", "-o", "json").json["checks"]}
@@ -172,6 +173,7 @@ def test_check_tells_of_a_host_without_authorities(monkeypatch: pytest.MonkeyPat
 
 
 @pytest.mark.promise("ledger-environment", "cli-exit-codes")
+@pytest.mark.full
 def test_another_environment_is_exit_4_and_changes_nothing(folder: Path) -> None:
     ok("init", "--environment", "prod")
     before = (folder / "redrive.db").read_bytes()
@@ -249,6 +251,7 @@ def test_files_that_are_not_our_ledger(folder: Path, kind: str) -> None:
         ["destination", "disable", "x", "-y"],
     ],
 )
+@pytest.mark.full_except("arguments4")
 def test_wrong_usage_is_exit_2_on_stderr(arguments: list[str]) -> None:
     ok("init")
     ran = run(*arguments)
@@ -285,6 +288,7 @@ READS = [
 
 @pytest.mark.promise("cli-output", "cli-exit-codes")
 @pytest.mark.parametrize("arguments", READS, ids=" ".join)
+@pytest.mark.full_except("status")
 def test_an_empty_answer_is_exit_0_and_stdout_is_pure(arguments: list[str]) -> None:
     ok("init")
     ran = ok(*arguments, "-o", "json")
@@ -321,6 +325,7 @@ def test_a_defect_is_one_sentence(folder: Path, monkeypatch: pytest.MonkeyPatch)
 
 
 @pytest.mark.promise("cli-terminal-safe")
+@pytest.mark.full
 def test_no_colour_unless_it_is_a_terminal(folder: Path) -> None:
     ok("init")
     for arguments in (["status"], ["config"], ["nonsense"]):
@@ -329,6 +334,7 @@ def test_no_colour_unless_it_is_a_terminal(folder: Path) -> None:
 
 
 @pytest.mark.promise("cli-output")
+@pytest.mark.full
 def test_a_broken_pipe_ends_quietly(folder: Path) -> None:
     ok("init")
     write(folder, [("shop.py", APP)])

@@ -48,6 +48,7 @@ def publish(number: int) -> str:
 
 
 @pytest.mark.promise("gone-told")
+@pytest.mark.full
 def test_a_410_is_told_to_everybody_who_looks(folder: Path, local: Receiver) -> None:
     ok("destination", "add", "orders", local.url("/gone"), "--allow-http")
     local.answers["/gone"] = 410
@@ -73,6 +74,7 @@ def test_a_410_is_told_to_everybody_who_looks(folder: Path, local: Receiver) -> 
 
 
 @pytest.mark.promise("gone-told")
+@pytest.mark.full
 def test_a_410_that_means_something_else_is_not_told_so(folder: Path, local: Receiver) -> None:
     ok("destination", "add", "orders", local.url("/gone"), "--allow-http", "--override", "410=permanent")
     local.answers["/gone"] = 410
@@ -184,6 +186,7 @@ def test_a_job_is_answered_for_by_its_handler(desk: Desk) -> None:
 
 
 @pytest.mark.promise("cli-up-tells")
+@pytest.mark.full
 def test_up_tells_attempts_that_did_not_simply_succeed(folder: Path) -> None:
     (folder / "shop.py").write_text(APP)
     (folder / "redrive.toml").write_text('app = "shop:app"\n')
@@ -209,6 +212,7 @@ def test_up_tells_attempts_that_did_not_simply_succeed(folder: Path) -> None:
 
 
 @pytest.mark.promise("cli-mistakes-named")
+@pytest.mark.full
 def test_an_empty_list_says_that_no_destination_is_called_so(folder: Path, local: Receiver) -> None:
     ok("destination", "add", "orders", local.url("/ok"), "--allow-http")
     nothing = ok("delivery", "list", "--destination", "ordres").err
@@ -237,6 +241,7 @@ def test_what_does_not_look_like_json_may_be_text(folder: Path, text: str) -> No
 
 
 @pytest.mark.promise("cli-mistakes-named")
+@pytest.mark.full
 def test_repeats_are_counted_in_deliveries(folder: Path, local: Receiver) -> None:
     for name in ("one", "two"):
         ok("destination", "add", name, local.url("/ok"), "--allow-http")
@@ -247,6 +252,7 @@ def test_repeats_are_counted_in_deliveries(folder: Path, local: Receiver) -> Non
 
 
 @pytest.mark.promise("cli-mistakes-named")
+@pytest.mark.full
 def test_a_token_in_a_url_is_warned_of_and_never_repeated(folder: Path, local: Receiver) -> None:
     url = local.url("/ok?region=eu&access_token=s3cr3t")
     warned = ok("destination", "add", "orders", url, "--allow-http")

@@ -61,6 +61,7 @@ def slots_of_workers(url: str) -> list[int]:
 
 
 @pytest.mark.promise("why")
+@pytest.mark.full_except("sqlite")
 def test_why_is_one_sentence_and_the_same_in_fields(ledger: str, tmp_path: Path) -> None:
     delivery = enqueue("a", "--tenant", "acme", "--delay", "45m")
     ran = ok("why", delivery)
@@ -81,6 +82,7 @@ def test_why_is_one_sentence_and_the_same_in_fields(ledger: str, tmp_path: Path)
     assert told.endswith("; 1 scheduled for tenant acme")
 
 
+@pytest.mark.full
 def test_a_limit_that_was_just_used_up_is_the_answer(ledger: str, tmp_path: Path) -> None:
     ok("limit", "set", "--tenant", "acme", "--rate", "1/h")
     enqueue("a", "--tenant", "acme")
@@ -105,6 +107,7 @@ def test_a_limit_that_was_just_used_up_is_the_answer(ledger: str, tmp_path: Path
 
 
 @pytest.mark.promise("overload-is-said")
+@pytest.mark.full_except("sqlite")
 def test_when_it_drains_is_told_only_while_something_can_start(ledger: str) -> None:
     enqueue("a", "--tenant", "acme")
 
@@ -127,6 +130,7 @@ def timeless(text: str) -> str:
 
 
 @pytest.mark.promise("overload-is-said")
+@pytest.mark.full_except("sqlite")
 def test_status_tells_what_a_receiver_has_closed(ledger: str) -> None:
     ok("destination", "add", "orders", "https://example.com/x", "--tenant", "acme")
     waits = enqueue("a", "--tenant", "acme")
@@ -161,6 +165,7 @@ def test_a_pause_is_told_where_no_worker_is_live_too(ledger: str) -> None:
     assert mentions(first, "deploy", "redrive up", f"{undo}")
 
 
+@pytest.mark.full_except("sqlite")
 def test_what_cannot_be_told_apart_or_found_is_an_error_that_says_what_to_do(ledger: str) -> None:
     enqueue("a", "--tenant", "x", "--destination", "x")
     failed = run("why", "x", "-o", "json")
@@ -174,6 +179,7 @@ def test_what_cannot_be_told_apart_or_found_is_an_error_that_says_what_to_do(led
         assert failed.err.startswith("error: ")
 
 
+@pytest.mark.full_except("sqlite")
 def test_figures_show_dwell_fairness_contention_and_gates(ledger: str) -> None:
     ok("limit", "set", "--tenant", "acme", "--rate", "10/s", "--burst", "2")
     tenants = [TenantTally("acme", 10, 10_000_000, 5_000_000), TenantTally("zeta", 30, 15_000_000, 2_000_000)]
@@ -197,6 +203,7 @@ def test_figures_show_dwell_fairness_contention_and_gates(ledger: str) -> None:
 
 
 @pytest.mark.promise("overload-is-said")
+@pytest.mark.full_except("sqlite")
 def test_status_and_why_tell_a_load_above_the_ceiling_with_its_remedies(ledger: str) -> None:
     ok("limit", "set", "--handler", "work", "--concurrency", "1")
     for number in range(12):

@@ -86,6 +86,7 @@ def test_up_says_in_one_line_what_it_does(folder: Path) -> None:
 
 @pytest.mark.promise("worker-drain")
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+@pytest.mark.full_except("15")
 def test_the_first_signal_drains(folder: Path, running: list[subprocess.Popen[str]], number: signal.Signals) -> None:
     enqueue(folder, "hang", "1", "a")
     process = spawn("worker", cwd=folder)
@@ -135,6 +136,7 @@ def test_processes_share_the_work_and_end_when_idle(folder: Path) -> None:
 
 
 @pytest.mark.promise("worker-processes")
+@pytest.mark.full
 def test_a_signal_drains_every_child(folder: Path, running: list[subprocess.Popen[str]]) -> None:
     for number in range(2):
         enqueue(folder, "hang", "1.5", str(number))
@@ -154,6 +156,7 @@ def test_a_signal_drains_every_child(folder: Path, running: list[subprocess.Pope
 
 @pytest.mark.promise("worker-drain")
 @pytest.mark.parametrize("first", ["supervisor", "children"])
+@pytest.mark.full
 def test_a_signal_to_every_process_drains(folder: Path, running: list[subprocess.Popen[str]], first: str) -> None:
     """As from ``systemctl stop``: the children get it from there and from their supervisor."""
     for number in range(2):
@@ -171,6 +174,7 @@ def test_a_signal_to_every_process_drains(folder: Path, running: list[subprocess
 
 
 @pytest.mark.promise("worker-second-signal")
+@pytest.mark.full
 def test_a_second_signal_kills_every_child(folder: Path, running: list[subprocess.Popen[str]]) -> None:
     for number in range(2):
         enqueue(folder, "hang", "60", str(number))
@@ -192,6 +196,7 @@ def test_a_second_signal_kills_every_child(folder: Path, running: list[subproces
 
 
 @pytest.mark.promise("worker-processes")
+@pytest.mark.full
 def test_a_child_that_dies_is_replaced(folder: Path, running: list[subprocess.Popen[str]]) -> None:
     process = spawn("worker", "--processes", "2", cwd=folder)
     running.append(process)
@@ -205,6 +210,7 @@ def test_a_child_that_dies_is_replaced(folder: Path, running: list[subprocess.Po
 
 
 @pytest.mark.promise("budget-poison-handler")
+@pytest.mark.full
 def test_a_poison_job_kills_its_worker_exactly_as_often_as_its_budget(folder: Path) -> None:
     """O-01: every start is charged before user code runs; the third death is a dead letter, and no fourth start."""
     enqueue(folder, "die", "null", "a")
@@ -223,6 +229,7 @@ def test_a_poison_job_kills_its_worker_exactly_as_often_as_its_budget(folder: Pa
 
 @pytest.mark.promise("worker-no-orphans")
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGSTOP])
+@pytest.mark.full_except("9")
 def test_no_orphans_when_the_supervisor_is_killed(
     folder: Path, running: list[subprocess.Popen[str]], how: signal.Signals
 ) -> None:
@@ -238,6 +245,7 @@ def test_no_orphans_when_the_supervisor_is_killed(
     until(lambda: not any(map(alive, pids)), 10)
 
 
+@pytest.mark.full
 def test_a_child_that_can_never_start_stops_all(folder: Path) -> None:
     """The application works for the supervisor and not for its children: said once, and no restart loop."""
     (folder / "shop.py").write_text(
@@ -250,6 +258,7 @@ def test_a_child_that_can_never_start_stops_all(folder: Path) -> None:
     assert "starting it again" not in ran.err
 
 
+@pytest.mark.full
 def test_wrong_settings_are_said_once_before_any_child(folder: Path) -> None:
     ran = call("worker", "--processes", "2", "--environment", "prod", cwd=folder)
     assert (ran.code, ran.out) == (2, "")  # the application says development
@@ -333,6 +342,7 @@ def test_a_child_that_cannot_be_started_again_for_a_while_ends_no_other(
 
 
 @pytest.mark.promise("worker-processes")
+@pytest.mark.full
 def test_where_no_child_runs_and_none_can_be_started_the_supervisor_ends(
     folder: Path, running: list[subprocess.Popen[str]]
 ) -> None:
@@ -406,6 +416,7 @@ def at_terminal(
 
 @pytest.mark.promise("cli-no-prompt")
 @pytest.mark.parametrize(("typed", "code", "enabled"), [("n\n", 3, True), ("\n", 3, True), ("y\n", 0, False)])
+@pytest.mark.full
 def test_a_terminal_is_asked(folder: Path, typed: str, code: int, enabled: bool) -> None:
     assert call("destination", "add", "orders", "https://example.com/", "-q", cwd=folder).code == 0
     arguments = ("destination", "disable", "orders", "--reason", "x")
@@ -414,6 +425,7 @@ def test_a_terminal_is_asked(folder: Path, typed: str, code: int, enabled: bool)
     assert ('"enabled": true' in call("destination", "show", "orders", "-o", "json", cwd=folder).out) is enabled
 
 
+@pytest.mark.full
 def test_ctrl_c_at_a_terminal_drains_the_children_once(folder: Path) -> None:
     code, shown = at_terminal(
         folder,
@@ -426,6 +438,7 @@ def test_ctrl_c_at_a_terminal_drains_the_children_once(folder: Path) -> None:
 
 
 @pytest.mark.promise("cli-terminal-safe")
+@pytest.mark.full
 def test_a_terminal_gets_icons_and_colour_unless_it_says_no(folder: Path) -> None:
     enqueue(folder, "work", '"permanent"', "a")
     assert call("up", "--until-idle", "-q", cwd=folder).code == 0
@@ -447,6 +460,7 @@ def test_a_terminal_gets_icons_and_colour_unless_it_says_no(folder: Path) -> Non
 
 
 @pytest.mark.promise("cli-output")
+@pytest.mark.full
 def test_the_log_is_on_stderr_and_asked_for(folder: Path) -> None:
     enqueue(folder, "work", '"retry"', "a")
     quiet = call("up", "--until-idle", cwd=folder)

@@ -163,6 +163,7 @@ def test_failing_jobs_show_their_handler_and_error(here: Night) -> None:
 
 
 @pytest.mark.promise("console-says-why")
+@pytest.mark.full
 def test_overview_explains_overdue_deliveries(here: Night) -> None:
     here.destination("portal")
     here.publish()
@@ -366,6 +367,7 @@ def test_small_replay_starts_without_approval(here: Night) -> None:
     assert "No action needed" in report
 
 
+@pytest.mark.full
 def test_rejected_form_keeps_its_input_and_page(here: Night) -> None:
     identifier = here.destination("portal")
     here.publish(3)
@@ -418,6 +420,7 @@ def test_replay_report_links_to_only_its_own_failures(here: Night) -> None:
     assert "Replay 1" in words(plan_page)
 
 
+@pytest.mark.full
 def test_successful_test_removes_the_advice_to_pause(here: Night) -> None:
     bank = here.destination("bank")
     here.publish(3)
@@ -486,6 +489,7 @@ def arrived(client: TestClient, page: str) -> str:
 
 
 @pytest.mark.promise("console-late")
+@pytest.mark.full
 def test_large_preview_runs_once_in_the_background(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     here.destination("portal")
     here.publish(3)
@@ -513,6 +517,7 @@ def test_large_preview_runs_once_in_the_background(here: Night, monkeypatch: pyt
 
 
 @pytest.mark.promise("console-late")
+@pytest.mark.full
 def test_large_plan_is_created_once_in_the_background(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     here.destination("portal")
     here.publish(3)
@@ -553,6 +558,7 @@ def test_previews_do_not_block_plan_creation(here: Night, monkeypatch: pytest.Mo
 
 
 @pytest.mark.promise("console-late")
+@pytest.mark.full
 def test_background_error_is_shown_until_retried(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     here.destination("portal")
     here.publish(12)
@@ -708,6 +714,7 @@ def test_plan_changes_are_computed_on_request(here: Night, monkeypatch: pytest.M
     assert "5 more now match" in words(arrived(other, other.get(link(seen, "Check again")).text))
 
 
+@pytest.mark.full
 def test_delivery_page_shows_next_step_and_replay_safety(here: Night) -> None:
     here.destination("bank", policy=Policy(max_attempts=3, max_age=HOUR, on_unknown=OnUnknown.HOLD))
     here.destination("portal", policy=Policy(max_attempts=3, max_age=HOUR, base=60 * SECOND, cap=60 * SECOND))
@@ -735,6 +742,7 @@ def test_delivery_page_shows_next_step_and_replay_safety(here: Night) -> None:
 
 
 @pytest.mark.promise("console-doubts")
+@pytest.mark.full
 def test_resume_warns_about_unknown_outcomes(here: Night) -> None:
     bank = here.destination("bank", policy=Policy(max_attempts=5, max_age=24 * HOUR, base=60 * SECOND, cap=60 * SECOND))
     doubted = here.publish(3)
@@ -841,6 +849,7 @@ def test_bulk_hold_affects_exactly_the_matching_deliveries(here: Night, monkeypa
     assert "may remain" not in words(page)
 
 
+@pytest.mark.full
 def test_pages_explain_pauses_final_attempts_and_policy_changes(here: Night) -> None:
     bank, shop = here.destination("bank"), here.destination("shop")
     here.publish()
@@ -867,6 +876,7 @@ def test_running_delivery_is_cancelled_after_its_attempt(here: Night) -> None:
     assert here.app.operations.show(one).disposition == "cancelled"
 
 
+@pytest.mark.full
 def test_dead_letter_can_be_discarded_or_replayed_after_review(here: Night) -> None:
     here.destination("bank", policy=Policy(max_attempts=3, max_age=HOUR, on_unknown=OnUnknown.HOLD))
     first, second = here.publish(2)
@@ -889,6 +899,7 @@ def test_dead_letter_can_be_discarded_or_replayed_after_review(here: Night) -> N
     assert "No open dead letter matches." in text(ops, f"/redrives/new?destination={here.ids['portal']}")
 
 
+@pytest.mark.full
 def test_preview_warns_about_duplicates(here: Night) -> None:
     """A webhook's policy replays unknown outcomes, whether or not the receiver deduplicates."""
     identifier = here.destination("bank")
@@ -912,6 +923,7 @@ def test_preview_warns_about_duplicates(here: Night) -> None:
     assert "Check with bank" in text(ops, f"/deliveries/{doubted}")
 
 
+@pytest.mark.full
 def test_every_kind_of_pause_can_be_resumed(here: Night) -> None:
     here.destination("portal")
     here.publish(2)
@@ -943,6 +955,7 @@ def test_every_kind_of_pause_can_be_resumed(here: Night) -> None:
     assert "Nothing is paused" in text(ops, "/pauses")
 
 
+@pytest.mark.full
 def test_paused_destination_shows_its_test_result(here: Night) -> None:
     with receiver() as server:
         guard = AddressPolicy.build(["127.0.0.0/8"], [server.port], allow_http=True)
@@ -1023,6 +1036,7 @@ def test_settings_form_saves_changes_and_detects_conflicts(here: Night) -> None:
     assert registry.get(identifier).settings.secrets[0].ref == "env:NEW"
 
 
+@pytest.mark.full
 def test_limits_form_saves_changes_and_shows_their_author(here: Night) -> None:
     identifier = here.destination("portal")
     ops = here.browser("ops", Role.OPERATOR)
@@ -1060,6 +1074,7 @@ def test_limits_form_preserves_concurrent_changes(here: Night) -> None:
     assert permitted() == ("5/s", 2), "how it is now, with what was filled in"
 
 
+@pytest.mark.full
 def test_settings_change_invalidates_the_last_test(here: Night) -> None:
     bank = here.destination("bank")
     here.publish(3)
@@ -1082,6 +1097,7 @@ def test_settings_change_invalidates_the_last_test(here: Night) -> None:
     assert mentions(text(ops, at), "Every attempt", "08:00 UTC", "failed")
 
 
+@pytest.mark.full
 def test_destinations_with_the_same_name_are_distinguished(here: Night) -> None:
     own, other = (here.destination("accounting", tenant) for tenant in ("default", "zoe"))
     here.publish(6, "default")
@@ -1101,6 +1117,7 @@ def test_destinations_with_the_same_name_are_distinguished(here: Night) -> None:
 
 
 @pytest.mark.promise("console-says-why")
+@pytest.mark.full
 def test_replay_without_a_worker_is_shown_as_waiting(here: Night) -> None:
     here.destination("portal")
     here.publish(3)
@@ -1147,6 +1164,7 @@ def test_approval_link_uses_the_public_url(here: Night) -> None:
         assert f"{public}/redrive/redrives/{plan.id} " in text(there, f"/redrive/redrives/{plan.id}")
 
 
+@pytest.mark.full
 def test_headlines_summarize_recent_activity(here: Night) -> None:
     here.desk.pass_time(16 * HOUR - SECOND)
     ops = here.browser()
@@ -1163,6 +1181,7 @@ def test_headlines_summarize_recent_activity(here: Night) -> None:
     assert "healthy · · · · 12.5 ms 00:00:01" in text(ops, "/destinations")
 
 
+@pytest.mark.full
 def test_sweeps_page_shows_the_result_of_each_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
@@ -1205,6 +1224,7 @@ def test_sweeps_page_shows_the_result_of_each_run(tmp_path: Path, monkeypatch: p
         app.close()
 
 
+@pytest.mark.full
 def test_failed_sweep_is_not_shown_as_running(tmp_path: Path) -> None:
     with swept(tmp_path) as app:
         ops = TestClient(Console(app), headers=OWN)
@@ -1216,6 +1236,7 @@ def test_failed_sweep_is_not_shown_as_running(tmp_path: Path) -> None:
     assert re.search(r"kept for 180 d; version \w+", one)
 
 
+@pytest.mark.full
 def test_disabled_sweep_is_not_shown_as_complete(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     shop = Shop(f"sqlite:///{tmp_path}/shop.db", tmp_path)
@@ -1250,6 +1271,7 @@ def test_workers_page_reports_missing_workers(here: Night) -> None:
     assert mentions(text(ops, "/workers"), "No worker", "healthy", "host-a", "1 min 40 s ago")
 
 
+@pytest.mark.full
 def test_list_filters_pagination_and_empty_results(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
     here.destination("portal")
     found = here.publish(55)
@@ -1281,6 +1303,7 @@ def test_list_filters_pagination_and_empty_results(here: Night, monkeypatch: pyt
         assert ops.get(path).status_code == 422, path
 
 
+@pytest.mark.full
 def test_search_finds_keys_across_tenants(here: Night) -> None:
     """Covers the last of many tenants, an event ID that looks like a type, and a tenant without destinations."""
     for number in range(25):
@@ -1389,6 +1412,7 @@ def test_halt_all_is_offered_during_a_ledger_outage(here: Night, monkeypatch: py
     assert link(ops.get("/nothing").text, "Sweeps") == "/sweeps"
 
 
+@pytest.mark.full
 def test_approver_sees_checks_and_canary_results(here: Night) -> None:
     here.destination("portal")
     dead = here.publish(25)

@@ -293,6 +293,7 @@ def others_did(here: Night, tenant: str, name: str) -> dict[str, str]:
 
 @pytest.mark.promise("console-tenants", "api-event-types")
 @pytest.mark.parametrize("by", ["tenant", "event type"])
+@pytest.mark.full
 def test_hidden_work_does_not_affect_any_page(tmp_path: Path, by: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Two ledgers that differ only in another tenant's or event type's work render identical pages.
 
@@ -380,6 +381,7 @@ def test_responses_do_not_reveal_another_tenants_delivery(here: Night) -> None:
         assert ada.get(f"/deliveries?after={here.app.operations.cursor(own)}").status_code == 200
 
 
+@pytest.mark.full
 def test_multi_tenant_user_can_switch_tenants(here: Night) -> None:
     """The user views one tenant at a time, and every link preserves the choice."""
     here.destination("portal")
@@ -405,6 +407,7 @@ def test_multi_tenant_user_can_switch_tenants(here: Night) -> None:
 
 @pytest.mark.promise("console-mounts")
 @pytest.mark.parametrize("prefix", ["/ops", "/a/b"])
+@pytest.mark.full
 def test_console_mounts_under_any_path(here: Night, prefix: str) -> None:
     here.destination("portal")
     here.publish()
@@ -466,6 +469,7 @@ def test_theme_cycles(here: Night) -> None:
 
 
 @pytest.mark.promise("console-tenants", "api-tenants")
+@pytest.mark.full
 def test_shared_destination_health_is_hidden_from_tenants(here: Night) -> None:
     once = Policy(max_attempts=1, max_age=HOUR)
     jobs = [JobSpec("job", {}, key=key, tenant="acme", destination="far", policy=once) for key in (1, 2)]

@@ -52,6 +52,7 @@ def here(tmp_path: Path) -> Iterator[Night]:
 
 @pytest.mark.promise("console-recovery", "console-text")
 @pytest.mark.parametrize("how", ["by clicks", "by keyboard", "without JavaScript"])
+@pytest.mark.full_except("by clicks")
 def test_the_whole_recovery(chromium: Browser, here: Night, how: str, monkeypatch: pytest.MonkeyPatch) -> None:
     scripts = how != "without JavaScript"
     for name in ("ACCOUNTING_SECRET", "NEW_SECRET"):
@@ -123,6 +124,7 @@ def faults(page: Page, name: str, *, frame: bool = False, looks: Iterable[int] =
 
 
 @pytest.mark.promise("console-accessible")
+@pytest.mark.full
 def test_pages_are_accessible_and_fit_the_viewport(chromium: Browser, here: Night) -> None:
     dead, other = here.app.operations.dead().items[0].delivery, here.publish()[0]
     here.work(BUSY)
@@ -162,6 +164,7 @@ def test_pages_are_accessible_and_fit_the_viewport(chromium: Browser, here: Nigh
 
 
 @pytest.mark.promise("console-accessible")
+@pytest.mark.full
 def test_sign_in_and_denial_pages_are_accessible(chromium: Browser, here: Night) -> None:
     with served(here) as address:
         page = chromium.new_page()
@@ -198,6 +201,7 @@ def test_sweep_pages_are_accessible(chromium: Browser, tmp_path: Path) -> None:
     assert wrong == [], "\n".join(wrong)
 
 
+@pytest.mark.full
 def test_automatic_refresh_and_shortcuts(chromium: Browser, here: Night) -> None:
     with served(here) as address, person(chromium, here, address, "ada", Role.ADMIN) as page:
         page.keyboard.press("/")
@@ -232,6 +236,7 @@ def test_refresh_requests_do_not_overlap(chromium: Browser, here: Night) -> None
 
 
 @pytest.mark.promise("console-late")
+@pytest.mark.full
 def test_background_preview_appears_automatically(
     chromium: Browser, here: Night, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -246,6 +251,7 @@ def test_background_preview_appears_automatically(
 
 
 @pytest.mark.promise("console-late")
+@pytest.mark.full
 def test_background_plan_error_appears_automatically(
     chromium: Browser, here: Night, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -264,6 +270,7 @@ def test_background_plan_error_appears_automatically(
 
 
 @pytest.mark.promise("console-posts")
+@pytest.mark.full
 def test_refresh_neither_resubmits_a_form_nor_hides_its_error(chromium: Browser, here: Night) -> None:
     pausing, posted = here.app.operations.pausing, list[str]()
     for tenant in ("acme", "zoe"):

@@ -108,6 +108,7 @@ def test_every_form_takes_its_role_and_is_refused_to_others(office: Office, far:
 
 
 @pytest.mark.promise("console-tenants")
+@pytest.mark.full
 def test_no_form_touches_another_tenants_work(office: Office) -> None:
     before = office.stands()
     for role in Role:

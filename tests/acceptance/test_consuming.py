@@ -79,6 +79,7 @@ def gauges() -> dict[str, list[float]]:
 
 
 @pytest.mark.promise("consume-loses-nothing")
+@pytest.mark.full_except("rabbitmq-postgres", "redis-stream-sqlite")
 def test_poison_messages_are_dead_lettered_and_block_nothing(source: Source, url: str) -> None:
     first, last = {"order": {"id": 1}, "shop": "acme"}, {"order": {"id": 2}, "shop": 7}
     poison = [
@@ -135,6 +136,7 @@ def test_equal_messages_are_one_job_only_if_they_share_an_id(source: Source, app
 
 @pytest.mark.parametrize(("messages", "kills"), [(60, 3), pytest.param(10_000, 20, marks=pytest.mark.full)])
 @pytest.mark.promise("consume-loses-nothing")
+@pytest.mark.full
 def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, messages: int, kills: int) -> None:
     source.create(quick_redelivery=True)
     Path("shipping.py").write_text(APP)
@@ -167,6 +169,7 @@ def test_killed_workers_lose_and_duplicate_no_job(source: Source, app: Redrive, 
 
 
 @pytest.mark.promise("consume-backpressure")
+@pytest.mark.full_except("rabbitmq")
 def test_backpressure_leaves_messages_in_the_broker(source: Source, app: Redrive) -> None:
     app.add_queues(source.create(max_backlog=5))
     source.publish(range(25))
@@ -225,6 +228,7 @@ def test_a_failing_ledger_stops_receiving_and_acknowledging(source: Source, app:
 
 @only("rabbitmq")
 @pytest.mark.promise("consume-loses-nothing")
+@pytest.mark.full
 def test_a_poison_message_stays_if_the_dead_letter_queue_is_missing(source: Source, app: Redrive) -> None:
     app.add_queues(source.create())
     source.client.default_channel.queue_delete(source.dead)
@@ -255,6 +259,7 @@ def test_consuming_resumes_after_a_broker_restart_with_tickets(source: Source) -
     assert attempts == [("default", 1), ("default", {"order": "2"})]
 
 
+@pytest.mark.full
 def test_operators_see_each_state_of_a_queue(source: Source, app: Redrive) -> None:
     def checks(code: int) -> dict[str, str]:
         ran = run("check", "-o", "json")
@@ -294,6 +299,7 @@ def test_the_console_shows_queues_to_users_of_all_tenants(source: Source, tmp_pa
         assert here.browser("tenant", Role.VIEWER, ["acme"]).get("/queues").status_code == 403
 
 
+@pytest.mark.full_except("rabbitmq")
 def test_an_unresponsive_broker_is_reported_and_stops_no_other_job(source: Source, app: Redrive) -> None:
     start = {"rabbitmq": "amqp://user:hunter2@", "redis-stream": "redis://:hunter2@", "sqs": "http://"}[source.kind]
     with socket.create_server(("127.0.0.1", 0)) as silent:
@@ -329,6 +335,7 @@ def test_printed_definitions_match_the_queues_that_setup_creates(source: Source)
 
 
 @only("sqs")
+@pytest.mark.full
 def test_the_iam_policy_allows_every_request_of_a_worker(source: Source, app: Redrive, monkeypatch: Any) -> None:
     app.add_queues(source.create(region="us-east-1"))
     source.publish([1, "poison"])

@@ -85,6 +85,7 @@ def look(app: Redrive, after_us: int | None = None) -> None:
 
 @pytest.mark.promise("block-on-retry-after")
 @pytest.mark.parametrize("status", [429, 503])
+@pytest.mark.full_except("sqlite-429", "postgres-429")
 def test_an_answer_that_names_a_time_keeps_everybody_away_until_then(url: str, status: int) -> None:
     """The first request is told to wait a second: no other delivery is sent before, and none is charged for it."""
 
@@ -107,6 +108,7 @@ def test_an_answer_that_names_a_time_keeps_everybody_away_until_then(url: str, s
 
 
 @pytest.mark.promise("block-on-retry-after")
+@pytest.mark.full
 def test_what_has_not_started_when_a_destination_asks_for_a_rest_goes_back_uncharged(tmp_path: Path) -> None:
     """Twenty at once, one of which is answered with 429 before the others have a connection or a thread."""
     app = Redrive(f"sqlite:///{tmp_path / 'l.db'}", worker=WorkerSettings(slots=10, threads=1, reap_s=0.05, poll_s=0.1))
@@ -183,6 +185,7 @@ RULES = BreakerRules(volume=5, share=0.8, open_us=1_000_000, open_most_us=1_000_
 
 
 @pytest.mark.promise("breaker")
+@pytest.mark.full_except("sqlite")
 def test_a_failing_destination_is_left_alone_tried_by_one_and_comes_back(url: str) -> None:
     """While the breaker is open nothing is charged; one delivery tries it; then all go through."""
     healthy = asyncio.Event()
@@ -221,6 +224,7 @@ def test_a_failing_destination_is_left_alone_tried_by_one_and_comes_back(url: st
 
 
 @pytest.mark.promise("disabled-by-itself")
+@pytest.mark.full_except("sqlite")
 def test_410_disables_and_tells_whoever_subscribes_once(url: str) -> None:
     with shop(url, lambda got, number: 410 if got.path == "/gone" else 200) as (app, receiver):
         gone = app.destinations.add("gone", plain(receiver, "/gone", event_types=("order.**",)))
@@ -250,6 +254,7 @@ def due(app: Redrive, url: str) -> None:
 
 
 @pytest.mark.promise("disabled-by-itself")
+@pytest.mark.full_except("sqlite")
 def test_one_held_delivery_tries_a_disabled_destination_and_brings_it_back(url: str) -> None:
     back = asyncio.Event()
     with shop(url, lambda got, number: 200 if back.is_set() else 410) as (app, receiver):
@@ -297,6 +302,7 @@ def test_an_operators_own_disabling_is_neither_told_nor_tried(tmp_path: Path) ->
 
 
 @pytest.mark.promise("disabled-by-itself")
+@pytest.mark.full
 def test_a_breaker_that_does_not_close_for_the_configured_time_disables(url: str) -> None:
     rules = BreakerRules(volume=3, open_us=1_000_000, open_most_us=HOUR)
     policy = Policy(max_attempts=100, base=200 * MS, cap=400 * MS)
@@ -400,6 +406,7 @@ def test_telling_again_after_a_crash_tells_nobody_twice(url: str) -> None:
 
 
 @pytest.mark.promise("disabled-however-full")
+@pytest.mark.full_except("sqlite")
 def test_what_is_held_for_a_destination_keeps_it_from_being_neither_told_of_nor_tried(url: str) -> None:
     """Its tenant's ceiling is full, and of nothing but what waits for it."""
     with shop(url, lambda got, number: 410 if number == 1 else 200) as (app, receiver):
@@ -436,6 +443,7 @@ def test_a_destination_is_tried_even_if_nobody_can_be_told(url: str) -> None:
 
 
 @pytest.mark.promise("disabled-told-once")
+@pytest.mark.full_except("sqlite")
 def test_each_disabling_is_told_of_and_never_to_the_destination_itself(url: str) -> None:
     with shop(url, lambda got, number: 410 if got.path == "/gone" else 200) as (app, receiver):
         app.destinations.add("gone", plain(receiver, "/gone"))  # subscribes to everything
@@ -456,6 +464,7 @@ def test_each_disabling_is_told_of_and_never_to_the_destination_itself(url: str)
 
 
 @pytest.mark.promise("disabled-taken-over")
+@pytest.mark.full_except("sqlite")
 def test_disabling_by_hand_what_was_disabled_by_itself_ends_the_trying(url: str) -> None:
     """Somebody has decided: no try may bring it back behind their back, not even one that is on its way."""
     with shop(url, lambda got, number: 410 if number == 1 else 200) as (app, receiver):
@@ -514,6 +523,7 @@ def test_a_try_under_way_does_not_undo_what_an_operator_decides(url: str) -> Non
 
 
 @pytest.mark.promise("disabled-taken-over")
+@pytest.mark.full
 def test_enabling_begins_a_new_time_for_its_breaker(url: str) -> None:
     """A breaker that was open when an operator disabled the destination must not disable it again at once."""
     rules = BreakerRules(volume=3, open_us=HOUR, open_most_us=HOUR)
@@ -561,6 +571,7 @@ def test_tries_become_rarer_with_each_that_fails_and_not_for_want_of_work(url: s
 
 
 @pytest.mark.promise("disabled-tried-as-configured")
+@pytest.mark.full
 def test_a_worker_sees_to_all_of_it_by_itself(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The receiver says 410, later works again: an event tells of it, a try brings it back, nothing is lost."""
     monkeypatch.setattr(background, "DISABLING_S", 0.1)
@@ -592,6 +603,7 @@ def test_a_worker_sees_to_all_of_it_by_itself(url: str, monkeypatch: pytest.Monk
 
 
 @pytest.mark.promise("disabled-told-once")
+@pytest.mark.full
 def test_a_breaker_that_does_not_close_in_time_disables_through_a_worker(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

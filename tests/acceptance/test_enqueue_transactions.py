@@ -87,6 +87,7 @@ def connection(path: Path, way: str) -> Iterator[tuple[Any, Callable[[], Any], C
 
 @pytest.mark.promise("job-enqueue-sqlite3", "job-enqueue-sqlalchemy", "job-enqueue-django")
 @pytest.mark.parametrize("way", SYNC)
+@pytest.mark.full_except("sqlite3")
 def test_work_becomes_visible_with_the_callers_transaction(tmp_path: Path, way: str) -> None:
     with prepared(tmp_path) as app:
         with connection(app.ledger.path, way) as (conn, commit, _):
@@ -104,6 +105,7 @@ def test_work_becomes_visible_with_the_callers_transaction(tmp_path: Path, way: 
 
 @pytest.mark.promise("job-enqueue-sqlite3", "job-enqueue-sqlalchemy", "job-enqueue-django")
 @pytest.mark.parametrize("way", SYNC)
+@pytest.mark.full_except("sqlite3")
 def test_work_is_rolled_back_with_the_callers_transaction(tmp_path: Path, way: str) -> None:
     with prepared(tmp_path) as app:
         with connection(app.ledger.path, way) as (conn, _, rollback):
@@ -118,6 +120,7 @@ def test_work_is_rolled_back_with_the_callers_transaction(tmp_path: Path, way: s
 
 @pytest.mark.promise("job-enqueue-sqlite3", "job-enqueue-sqlalchemy", "job-enqueue-django")
 @pytest.mark.parametrize("way", SYNC)
+@pytest.mark.full_except("sqlite3")
 def test_a_conflict_leaves_the_callers_transaction_usable(tmp_path: Path, way: str) -> None:
     with prepared(tmp_path) as app:
         app.enqueue("job", {"n": 1}, key=1)
@@ -135,6 +138,7 @@ def test_a_conflict_leaves_the_callers_transaction_usable(tmp_path: Path, way: s
 @pytest.mark.promise("job-enqueue-sqlalchemy-async")
 @pytest.mark.parametrize("way", ASYNC)
 @pytest.mark.parametrize("end", ["commit", "rollback"])
+@pytest.mark.full_except("commit-AsyncSession")
 def test_async_connections_and_sessions(tmp_path: Path, way: str, end: str) -> None:
     async def main(app: Redrive) -> None:
         engine = create_async_engine(f"sqlite+aiosqlite:///{app.ledger.path}")

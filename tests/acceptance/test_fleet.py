@@ -42,6 +42,7 @@ from redrive.worker.settings import WorkerSettings
 
 
 @pytest.mark.promise("worker-registry")
+@pytest.mark.full_except("postgres")
 def test_workers_are_listed_with_what_they_handle_and_hold(url: str) -> None:
     with made(url) as app:
         job(app)
@@ -173,6 +174,7 @@ def listed(app: Redrive) -> dict[tuple[str, int, str | None], tuple[int, int, in
 
 
 @pytest.mark.promise("envelope-list")
+@pytest.mark.full_except("sqlite")
 def test_an_operator_sees_when_an_old_decoder_may_go(url: str) -> None:
     one, two = str(POLICY.version), str(LATER.version)
     with made(url) as app, made(url, init=False) as newer:
@@ -243,6 +245,7 @@ def test_a_big_backlog_is_counted_to_a_bound_and_hides_no_version(url: str, monk
 
 
 @pytest.mark.promise("deploy-unknown-left")
+@pytest.mark.full_except("sqlite")
 def test_work_that_a_worker_does_not_know_is_left_for_one_that_does(url: str) -> None:
     ran: dict[str, list[Any]] = {"old": [], "new": []}
     with made(url) as old, made(url, init=False) as new:
@@ -391,6 +394,7 @@ def test_idle_workers_do_not_all_look_in_one_instant(database: str) -> None:
 
 
 @pytest.mark.promise("worker-short-lives")
+@pytest.mark.full_except("sqlite")
 def test_what_was_lost_is_taken_over_though_no_worker_lives_for_long(url: str) -> None:
     """Each ends long before every live worker has had time for a heartbeat, and the next one starts a minute later."""
     ahead_us = 0

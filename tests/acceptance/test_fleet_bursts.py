@@ -17,6 +17,7 @@ from redrive.runtime.runner import Rest
 
 
 @pytest.mark.promise("worker-burst")
+@pytest.mark.full_except("sqlite")
 def test_a_burst_does_what_is_due_and_says_when_the_next_is(url: str) -> None:
     ran: list[Any] = []
     with made(url) as app:
@@ -36,6 +37,7 @@ def test_a_burst_does_what_is_due_and_says_when_the_next_is(url: str) -> None:
 
 
 @pytest.mark.promise("worker-burst")
+@pytest.mark.full_except("sqlite")
 def test_a_burst_is_not_kept_by_a_retry_but_by_what_runs(url: str) -> None:
     with made(url, random=lambda: 0.5) as app:
         release = asyncio.Event()
@@ -68,6 +70,7 @@ def test_a_burst_is_not_kept_by_a_retry_but_by_what_runs(url: str) -> None:
 
 
 @pytest.mark.promise("worker-burst")
+@pytest.mark.full_except("sqlite")
 def test_a_burst_lingers_for_work_and_anew_after_it(url: str) -> None:
     ran: list[Any] = []
     with made(url) as app:
@@ -90,6 +93,7 @@ def test_a_burst_lingers_for_work_and_anew_after_it(url: str) -> None:
 
 
 @pytest.mark.promise("worker-burst")
+@pytest.mark.full_except("sqlite")
 def test_a_burst_ends_what_a_lost_worker_left_behind(url: str) -> None:
     ran: list[Any] = []
     with made(url) as app:
@@ -102,6 +106,7 @@ def test_a_burst_ends_what_a_lost_worker_left_behind(url: str) -> None:
 
 
 @pytest.mark.promise("worker-burst")
+@pytest.mark.full_except("sqlite")
 def test_a_burst_that_waits_for_a_lost_workers_lease_asks_only_now_and_then(url: str) -> None:
     """It waits for as long as a live worker may need to extend that. Each claim is a write."""
     with made(url) as app:

@@ -55,6 +55,7 @@ def table(url: str) -> str:
 
 @pytest.mark.promise("fork-loses-nothing")
 @pytest.mark.parametrize("scenario", SCENARIOS)
+@pytest.mark.full_except("sqlite-daemon", "postgres-detached")
 def test_forks_lose_nothing_and_hang_nowhere(url: str, scenario: str) -> None:
     forked(scenario, url, 12)
 
@@ -66,6 +67,7 @@ def test_a_thousand_forks_at_random_moments(url: str, scenario: str) -> None:
     forked(scenario, url, 1000, timeout_s=1200)
 
 
+@pytest.mark.full_except("sqlite")
 def test_what_was_refused_before_the_fork_is_counted_once(url: str) -> None:
     forked("refused", url, 3)
     with Redrive(url) as app:

@@ -24,6 +24,7 @@ MOST = 5
 
 
 @pytest.mark.promise("worker-idle")
+@pytest.mark.full
 def test_an_idle_worker_asks_postgresql_fewer_than_five_statements_a_second(own_postgres: PostgresServer) -> None:
     own_postgres.set("log_statement", "all")
     with Redrive(own_postgres.url(own_postgres.create_database())) as app:

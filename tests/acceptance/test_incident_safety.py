@@ -59,6 +59,7 @@ def test_gateway_errors_stored_as_retryable_are_judged_by_status(here: Night, st
 
 
 @pytest.mark.parametrize("name", ["tenant", "scope", "destination", "handler"])
+@pytest.mark.full_except("destination")
 def test_every_interface_refuses_an_empty_filter(here: Night, name: str) -> None:
     empty: dict[str, Any] = {name: ""}
     with pytest.raises(InvalidInput):
@@ -91,6 +92,7 @@ def test_a_dash_selects_only_jobs_without_a_destination(here: Night) -> None:
     assert here.app.plans.look(chosen).selected == 0
 
 
+@pytest.mark.full
 def test_every_page_renders_at_every_stage_of_an_incident(here: Night) -> None:
     ops = here.browser()
     paths = [path for path in PAGES if "{" not in path]

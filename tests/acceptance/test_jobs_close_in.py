@@ -119,6 +119,7 @@ def test_effect_and_outcome_commit_together(tmp_path: Path, way: str) -> None:
 
 @pytest.mark.promise("close-in-transaction")
 @pytest.mark.parametrize("way", WAYS)
+@pytest.mark.full_except("sqlite3")
 def test_effect_and_outcome_are_rolled_back_together(tmp_path: Path, way: str) -> None:
     with with_effects(tmp_path) as app:
 
@@ -145,6 +146,7 @@ def test_close_in_can_say_that_there_was_nothing_to_do(tmp_path: Path) -> None:
 
 @pytest.mark.promise("close-in-transaction")
 @pytest.mark.parametrize("way", ["sqlite3", "AsyncConnection"])
+@pytest.mark.full_except("sqlite3")
 def test_what_a_handler_raises_after_the_commit_changes_nothing(tmp_path: Path, way: str) -> None:
     with with_effects(tmp_path) as app:
         inner = effect_in(app, way)

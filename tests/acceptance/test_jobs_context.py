@@ -276,6 +276,7 @@ def test_an_envelope_that_nobody_reads_is_dead_as_undecodable_when_its_age_ends(
 
 @pytest.mark.promise("envelope-corrupt")
 @pytest.mark.parametrize("damage", [b'{"n": 2}', b"\xff\xfe", b""], ids=["changed", "not text", "empty"])
+@pytest.mark.full_except("changed")
 def test_a_corrupt_payload_goes_to_quarantine_at_once(tmp_path: Path, damage: bytes) -> None:
     ran: list[Any] = []
     with make(tmp_path) as app:

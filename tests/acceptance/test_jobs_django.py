@@ -27,6 +27,7 @@ def count(database: str) -> int:
 
 @pytest.mark.promise("job-django-connections")
 @pytest.mark.parametrize("kind", ["sync", "async"])
+@pytest.mark.full_except("sync")
 def test_jobs_go_on_after_a_lost_connection(tmp_path: Path, database: str, kind: str) -> None:
     """Without a renewal every later job in that thread fails: the connection is already closed."""
     from asgiref.sync import sync_to_async
@@ -52,6 +53,7 @@ def test_jobs_go_on_after_a_lost_connection(tmp_path: Path, database: str, kind:
 
 
 @pytest.mark.promise("job-django-connections", "job-few-threads")
+@pytest.mark.full
 def test_a_worker_on_defaults_opens_few_connections_and_leaves_none(tmp_path: Path, database: str) -> None:
     """PostgreSQL takes 100 in all, and a worker for each of its slots took them."""
     most: list[int] = []

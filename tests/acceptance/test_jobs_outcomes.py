@@ -96,6 +96,7 @@ def test_async_and_sync_handlers_receive_the_payload(tmp_path: Path) -> None:
         getattr(value, "__name__", None) or (type(value).__name__ if isinstance(value, Exception) else "")
     ),
 )
+@pytest.mark.full_except("Permanent--0-async")
 def test_each_signal_has_its_outcome(
     tmp_path: Path, kind: str, error: Any, ends: str, attempt: tuple[str, str]
 ) -> None:
@@ -127,6 +128,7 @@ def test_what_is_not_an_exception_ends_one_attempt_and_not_the_worker(
 @pytest.mark.parametrize(
     "value", [0, False, "no", {"status": "failed"}, object()], ids=lambda value: type(value).__name__
 )
+@pytest.mark.full_except("int")
 def test_which_result_a_handler_returns_does_not_matter(tmp_path: Path, value: object) -> None:
     assert outcome_of(tmp_path, lambda context, payload: value) == ("delivered", [("delivered", "ok")])
 
@@ -181,6 +183,7 @@ def test_generators_are_no_handlers(tmp_path: Path) -> None:
 
 @pytest.mark.promise("retry-not-early", "job-signals")
 @both
+@pytest.mark.full_except("sync")
 def test_retry_after_is_a_floor(tmp_path: Path, kind: str) -> None:
     with make(tmp_path, random=lambda: 0.0) as app:
         calls: list[float] = []
@@ -283,6 +286,7 @@ def test_a_handlers_own_timeout_error_is_not_the_handlers_timeout(tmp_path: Path
 
 
 @pytest.mark.promise("worker-claims-free-slots", "worker-handler-timeout")
+@pytest.mark.full
 def test_a_sync_handler_past_its_timeout_keeps_its_lease_and_frees_its_slot(tmp_path: Path) -> None:
     release = threading.Event()
     begun: list[str] = []
@@ -321,6 +325,7 @@ def test_a_sync_handler_past_its_timeout_keeps_its_lease_and_frees_its_slot(tmp_
 
 
 @pytest.mark.promise("worker-heartbeat")
+@pytest.mark.full
 def test_a_sync_handlers_lease_is_kept_while_it_runs(tmp_path: Path) -> None:
     settings = WorkerSettings(slots=2, lease_s=0.3, reap_s=0.05)
     with make(tmp_path, worker=settings) as app:
@@ -409,6 +414,7 @@ def test_unknown_hold_is_a_dead_letter_for_a_person(tmp_path: Path) -> None:
     ],
     ids=["there", "not there", "exists in SQLite", "cannot tell", "raises"],
 )
+@pytest.mark.full_except("there-sync")
 def test_unknown_confirm_asks_before_anything_runs_again(
     tmp_path: Path, how: str, there: Any, ends: str, after: list[tuple[str, str]]
 ) -> None:

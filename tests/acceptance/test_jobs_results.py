@@ -54,6 +54,7 @@ def ended(folder: Path, function: Any, policy: Policy = ONCE, **options: Any) ->
     ],
     ids=repr,
 )
+@pytest.mark.full_except("Retry('1us')-('retryable', 'retry_requested')-async")
 def test_what_was_meant_to_be_raised_counts_as_raised(
     tmp_path: Path, kind: str, value: Any, attempt: tuple[str, str]
 ) -> None:
@@ -88,6 +89,7 @@ def test_work_that_never_ran_is_not_delivered(
 @pytest.mark.promise("job-results", "job-async-and-sync")
 @both
 @pytest.mark.parametrize("fails", [False, True])
+@pytest.mark.full_except("False-async")
 def test_what_is_handed_back_to_be_awaited_is_awaited(tmp_path: Path, kind: str, fails: bool) -> None:
     """``return send(...)`` where ``await`` was forgotten, and a future of an executor."""
     sent: list[str] = []
@@ -121,6 +123,7 @@ ANSWERS = [-1, 2, "no", "", {"found": False}, [], NoOp, Retry()]
 
 @pytest.mark.promise("confirm-answers", "unknown-confirm")
 @pytest.mark.parametrize("answer", ANSWERS, ids=repr)
+@pytest.mark.full_except("-1")
 def test_a_confirm_function_answers_true_false_or_none(tmp_path: Path, answer: Any) -> None:
     async def job(context: Any, payload: Any) -> None:
         raise Unknown

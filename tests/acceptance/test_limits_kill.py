@@ -106,6 +106,7 @@ def busy(ledger: str, running: list[subprocess.Popen[str]]) -> list[int]:
 
 
 @pytest.mark.promise("concurrency-never-one-over")
+@pytest.mark.full_except("sqlite")
 def test_never_one_over_while_workers_are_killed_and_stopped(ledger: str, tmp_path: Path) -> None:
     chance = random.Random(20260821)
 

@@ -48,6 +48,7 @@ def accept(app: Redrive, method: str, key: Any, conn: Any = None) -> Any:
 
 @pytest.mark.promise("postgres-dedupe-race")
 @pytest.mark.parametrize("method", ["enqueue", "publish"])
+@pytest.mark.full_except("enqueue")
 def test_fifty_producers_of_one_key_make_one_delivery_if_any_of_them_commits(url: str, method: str) -> None:
     dice = random.Random(7)
     rounds = [[dice.random() < 0.5 for _ in range(50)], [dice.random() < 0.1 for _ in range(50)], [False] * 50]
@@ -85,6 +86,7 @@ def test_fifty_producers_of_one_key_make_one_delivery_if_any_of_them_commits(url
 
 @pytest.mark.promise("postgres-dedupe-race")
 @pytest.mark.parametrize("method", ["enqueue", "publish"])
+@pytest.mark.full_except("publish")
 def test_batches_with_the_same_keys_in_another_order_do_not_lock_each_other_out(url: str, method: str) -> None:
     def produce(seed: int) -> int:
         order = list(range(150))
@@ -149,6 +151,7 @@ def test_what_is_held_in_an_open_transaction_is_released_though_its_destination_
 
 
 @pytest.mark.promise("enqueue-not-hidden")
+@pytest.mark.full
 def test_an_open_transaction_hides_and_slows_nothing_of_the_same_tenant(url: str) -> None:
     slots = WorkerSettings(slots=50, reap_s=5, drain_s=5, poll_s=0.5)
     with Proxy.start(url) as proxy, application(proxy.url_of(url), worker=slots) as app, psycopg.connect(url) as holder:
@@ -174,6 +177,7 @@ def test_an_open_transaction_hides_and_slows_nothing_of_the_same_tenant(url: str
 @pytest.mark.promise("enqueue-not-hidden")
 @pytest.mark.parametrize("commit", [True, False], ids=["commit", "rollback"])
 @pytest.mark.parametrize("blocked", [1, 30])
+@pytest.mark.full_except("1-commit")
 def test_an_enqueue_that_waits_for_an_open_transaction_keeps_no_other_waiting(
     url: str, blocked: int, commit: bool
 ) -> None:
@@ -205,6 +209,7 @@ def test_an_enqueue_that_waits_for_an_open_transaction_keeps_no_other_waiting(
 
 
 @pytest.mark.promise("postgres-coalesced")
+@pytest.mark.full
 def test_single_enqueues_from_many_tasks_share_statements_and_get_their_own_answers(url: str) -> None:
     async def main(app: Redrive) -> list[Any]:
         return await asyncio.gather(
@@ -322,6 +327,7 @@ def test_notifications_are_few_and_the_last_enqueue_is_followed_by_one(url: str)
 @pytest.mark.parametrize("when", ["cut_before", "cut_after"])
 @pytest.mark.parametrize("key", ["named", UNIQUE], ids=["key", "UNIQUE"])
 @pytest.mark.parametrize("method", ["enqueue", "publish"])
+@pytest.mark.full_except("enqueue-key-cut_after")
 def test_an_answer_that_was_lost_is_given_once_more(url: str, method: str, key: Any, when: str) -> None:
     with Proxy.start(url) as proxy, application(proxy.url_of(url)) as app:
         add_destination(app)
@@ -353,9 +359,14 @@ def test_a_lost_answer_is_no_excuse_to_claim_what_others_made(url: str, method: 
 
 
 @pytest.mark.promise("postgres-enqueue-lost-answer")
+@pytest.mark.full
 def test_enqueues_wait_for_a_server_that_is_away_for_a_moment(own_postgres: PostgresServer) -> None:
+    # Crash recovery must end within the producers' retry timeout, so leave it no files to sync and little to replay.
+    own_postgres.set("fsync", "off")
     with ledger(own_postgres) as url, application(url) as app, ThreadPoolExecutor(20) as threads:
         app.enqueue("job", 0, key="warm")
+        with own_postgres.connect() as conn:
+            conn.execute("CHECKPOINT")
         stopped = threading.Event()
 
         def produce(n: int) -> list[bool]:

@@ -44,6 +44,7 @@ def url(postgres: PostgresServer) -> Iterator[str]:
 
 @pytest.mark.promise("postgres-caller-round-trip")
 @pytest.mark.parametrize("way", WAYS)
+@pytest.mark.full_except("Session")
 def test_a_batch_is_one_statement(url: str, way: str) -> None:
     async def main(app: Any, through: str) -> None:
         async with calling(through, way) as caller:
@@ -279,6 +280,7 @@ def handler_in(url: str, way: str, after: Any) -> Any:
 
 @pytest.mark.promise("postgres-close-in")
 @pytest.mark.parametrize("way", WAYS)
+@pytest.mark.full_except("psycopg")
 def test_effect_and_outcome_commit_together_or_not_at_all(url: str, way: str) -> None:
     def look(context: Context) -> None:
         assert count(url, "mine") == 0
@@ -297,6 +299,7 @@ def test_effect_and_outcome_commit_together_or_not_at_all(url: str, way: str) ->
 
 @pytest.mark.promise("postgres-close-in")
 @pytest.mark.parametrize("way", [SYNC[0], "Session", "asyncpg", "AsyncConnection asyncpg"])
+@pytest.mark.full_except("psycopg")
 def test_close_in_under_a_lost_lease_keeps_nothing(url: str, way: str) -> None:
     lost: list[LeaseLost] = []
 

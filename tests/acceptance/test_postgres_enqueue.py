@@ -40,6 +40,7 @@ def add_destination(app: Redrive) -> None:
 
 @pytest.mark.promise("postgres-caller-commits")
 @pytest.mark.parametrize("way", WAYS)
+@pytest.mark.full_except("Connection")
 def test_work_becomes_visible_with_the_callers_transaction_and_not_before(url: str, way: str) -> None:
     async def main(app: Redrive) -> None:
         before = counts(url)
@@ -79,6 +80,7 @@ def test_work_becomes_visible_with_the_callers_transaction_and_not_before(url: s
 
 @pytest.mark.promise("postgres-caller-rolls-back")
 @pytest.mark.parametrize("way", WAYS)
+@pytest.mark.full_except("psycopg")
 def test_work_is_rolled_back_with_the_callers_transaction(url: str, way: str) -> None:
     async def main(app: Redrive) -> None:
         before = counts(url)
@@ -101,6 +103,7 @@ def test_work_is_rolled_back_with_the_callers_transaction(url: str, way: str) ->
 
 @pytest.mark.promise("postgres-caller-conflict")
 @pytest.mark.parametrize("way", WAYS)
+@pytest.mark.full_except("psycopg")
 def test_a_conflict_leaves_the_callers_transaction_usable(url: str, way: str) -> None:
     async def main(app: Redrive) -> None:
         async with calling(url, way) as caller:
@@ -136,6 +139,7 @@ def test_a_conflict_leaves_the_callers_transaction_usable(url: str, way: str) ->
 
 @pytest.mark.promise("postgres-caller-rolls-back")
 @pytest.mark.parametrize("way", WAYS)
+@pytest.mark.full_except("Connection")
 def test_savepoints_of_the_callers_own(url: str, way: str) -> None:
     async def main(app: Redrive) -> None:
         async with calling(url, way) as caller:
@@ -162,6 +166,7 @@ def test_savepoints_of_the_callers_own(url: str, way: str) -> None:
 @pytest.mark.promise("postgres-caller-conflict")
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("level", ["REPEATABLE READ", "SERIALIZABLE"])
+@pytest.mark.full_except("REPEATABLE READ-psycopg")
 def test_the_callers_snapshot(url: str, way: str, level: str) -> None:
     """What others committed since it was taken is never a second delivery: the transaction has to be tried again."""
 
@@ -200,6 +205,7 @@ def test_the_callers_snapshot(url: str, way: str, level: str) -> None:
 
 @pytest.mark.promise("postgres-caller-checked")
 @pytest.mark.parametrize("way", WAYS)
+@pytest.mark.full_except("Connection")
 def test_another_database_or_environment_is_refused(
     url: str, database: str, postgres: PostgresServer, way: str
 ) -> None:
@@ -286,6 +292,7 @@ def test_a_lock_that_is_not_given_in_time_is_busy(url: str, way: str) -> None:
 
 @pytest.mark.promise("postgres-caller-commits")
 @pytest.mark.parametrize("way", WAYS)
+@pytest.mark.full_except("psycopg")
 def test_what_a_caller_committed_is_worked_off(url: str, way: str) -> None:
     async def main(app: Redrive) -> None:
         async with calling(url, way) as caller:

@@ -90,6 +90,7 @@ def test_a_row_that_is_held_keeps_no_other_outcome_from_being_stored(database: s
 
 
 @pytest.mark.promise("postgres-held-rows")
+@pytest.mark.full
 def test_work_beside_a_long_transaction_of_a_handler_runs_once(database: str) -> None:
     """A handler closes in its own transaction and goes on in it, for longer than a lease lasts."""
     runs: dict[int, int] = {}

@@ -118,6 +118,7 @@ payloads = st.recursive(
 @pytest.mark.promise("postgres-same-text")
 @settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(keys, payloads, text | st.just("t"))
+@pytest.mark.full
 def test_both_ledgers_give_the_same_answers(both: tuple[Redrive, Redrive], key: Any, payload: Any, tenant: str) -> None:
     made = same(both, "enqueue", "job", payload, key=key, tenant=tenant)
     same(both, "enqueue", "job", [payload], key=key, tenant=tenant)

@@ -66,6 +66,7 @@ def calls(app: Redrive) -> dict[str, tuple[Many, Callable[[int, Any], Any]]]:
 
 @pytest.mark.promise("enqueue-any-iterable")
 @pytest.mark.parametrize("call", ["enqueue_many", "enqueue_many_async", "publish_many", "publish_many_async"])
+@pytest.mark.full_except("sqlite", "postgres-enqueue_many_async")
 def test_any_iterable_will_do(app: Redrive, call: str) -> None:
     many, one = calls(app)[call]
     for kind in (
@@ -87,6 +88,7 @@ def test_any_iterable_will_do(app: Redrive, call: str) -> None:
 
 @pytest.mark.promise("enqueue-any-iterable")
 @pytest.mark.parametrize("call", ["enqueue_many", "publish_many"])
+@pytest.mark.full_except("sqlite")
 def test_an_iterable_that_fails_accepts_nothing(app: Redrive, call: str) -> None:
     many, one = calls(app)[call]
 

@@ -91,6 +91,7 @@ def test_when_a_request_arrives_its_attempt_is_committed(tmp_path: Path) -> None
 
 @pytest.mark.promise("attempt-not-written-not-sent", "ledger-read-only", "ledger-full")
 @pytest.mark.parametrize("error", [LedgerFull("full"), LedgerReadOnly("read-only")], ids=lambda e: e.code)
+@pytest.mark.full_except("ledger_read_only")
 def test_nothing_is_sent_while_the_attempt_cannot_be_written(tmp_path: Path, error: Exception) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a"), secrets=()))
@@ -155,6 +156,7 @@ ENGINES = [Outcome(OutcomeKind.DEFERRED, Category.OWN_FAULT), INTERRUPTED]
 @pytest.mark.promise("deferred-engine-only")
 @pytest.mark.parametrize("outcome", ENGINES, ids=lambda outcome: outcome.kind.value)
 @pytest.mark.parametrize("kind", ["async", "sync"])
+@pytest.mark.full_except("async-deferred")
 def test_no_handler_can_return_or_raise_what_is_the_engines(tmp_path: Path, kind: str, outcome: Outcome) -> None:
     def sync(context: Context, payload: Any) -> Any:
         if payload == "raise":

@@ -218,6 +218,7 @@ def test_requests_that_could_be_read_in_two_ways_are_refused_and_not_recorded(tm
         assert receiver.requests() == []
 
 
+@pytest.mark.full
 def test_it_answers_and_records_thousands_of_requests_from_many_connections(tmp_path: Path) -> None:
     total, connections = 4000, 50
     now = int(time.time())

@@ -52,6 +52,7 @@ def redriven(*selection: str) -> str:
 
 
 @pytest.mark.promise("recovery-whole")
+@pytest.mark.full_except("sqlite")
 def test_a_payment_reaches_the_corrected_destination_under_its_old_id(there: Receiver) -> None:
     there.answers["/old"] = 503
     ok("destination", "add", "accounting", there.url("/old"), *QUICK, "--max-attempts", "3")
@@ -77,6 +78,7 @@ def test_a_payment_reaches_the_corrected_destination_under_its_old_id(there: Rec
 
 
 @pytest.mark.promise("recovery-whole", "dead-correct")
+@pytest.mark.full_except("sqlite")
 def test_a_refused_payment_never_comes_back_by_itself_and_is_corrected_for_that_destination(there: Receiver) -> None:
     there.answers["/strict"] = 400
     ok("destination", "add", "strict", there.url("/strict"), *QUICK)
@@ -122,6 +124,7 @@ def test_a_file_that_is_no_json_is_sent_byte_for_byte_also_as_a_correction(there
 
 
 @pytest.mark.promise("recovery-whole")
+@pytest.mark.full_except("sqlite")
 def test_where_the_answer_was_lost_the_receiver_can_tell_that_it_is_a_repeat(there: Receiver) -> None:
     there.answers["/hooks"] = 0
     ok("destination", "add", "accounting", there.url("/hooks"), *QUICK, "--max-attempts", "1")
@@ -176,6 +179,7 @@ def test_an_answer_that_was_lost_after_the_effect_leaves_one_effect_over_a_redri
 
 
 @pytest.mark.promise("one-timeline")
+@pytest.mark.full_except("sqlite")
 def test_one_timeline_for_an_event_a_destination_and_a_redrive(there: Receiver) -> None:
     there.answers["/hooks"] = 400
     ok("destination", "add", "accounting", there.url("/hooks"), *QUICK, "--reason", "new customer")

@@ -229,6 +229,7 @@ def test_a_cancelled_worker_lets_what_runs_finish_and_records_it(tmp_path: Path)
 
 @pytest.mark.parametrize("outcome", [OWN_FAULT, INTERRUPTED], ids=lambda outcome: str(outcome.kind))
 @pytest.mark.parametrize("starts", [True, False])
+@pytest.mark.full_except("True-deferred")
 def test_an_uncharged_outcome_of_what_has_started_is_charged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, outcome: Outcome, starts: bool
 ) -> None:

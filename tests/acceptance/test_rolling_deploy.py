@@ -211,6 +211,7 @@ def new(folder: Path) -> Iterator[Release]:
 
 
 @pytest.mark.promise("identity-across-versions", "deploy-earlier-ledger")
+@pytest.mark.full_except("0.4.0")
 def test_an_earlier_release_and_this_one_work_on_one_ledger(
     earlier: tuple[str, Path], old: Release, new: Release, folder: Path
 ) -> None:
@@ -257,6 +258,7 @@ def test_an_earlier_release_and_this_one_work_on_one_ledger(
 
 
 @pytest.mark.promise("deploy-old-worker-leaves")
+@pytest.mark.full_except("0.4.0")
 def test_an_earlier_release_refuses_a_schema_that_a_later_one_broke(old: Release, new: Release, folder: Path) -> None:
     from tests.acceptance.fleet_support import plant_step
 
@@ -297,6 +299,7 @@ def successor(tmp_path: Path, folder: Path) -> Iterator[Release]:
 
 
 @pytest.mark.promise("deploy-two-phases")
+@pytest.mark.full
 def test_a_fleet_on_postgresql_is_deployed_in_two_phases(folder: Path, successor: Release, database: str) -> None:
     secret = "hunter2-of-the-fleet"
     url = database.replace("postgres@", f"postgres:{secret}@")

@@ -120,6 +120,7 @@ def test_o63_an_end_that_races_with_the_write_is_unknown_and_not_sent_again(run,
 @both_loops
 @pytest.mark.parametrize("end", [Fin(), Rst()])
 @pytest.mark.parametrize("at_once", [1, 8])
+@pytest.mark.full_except("1-end0-asyncio")
 def test_a_receiver_that_closes_after_each_answer_loses_one_request_at_most(run, end, at_once):
     async def main() -> int:
         sender = Sender()
@@ -157,6 +158,7 @@ def test_many_first_requests_open_no_more_connections_than_stay(run):
 
 
 @pytest.mark.promise("pool-per-destination")
+@pytest.mark.full
 def test_a_first_connection_that_falls_silent_does_not_keep_the_others_waiting():
     """It is on trial, and no other is reused before it has shown that this works."""
 
@@ -309,6 +311,7 @@ def test_different_terms_share_no_connection(run):
 
 @pytest.mark.promise("pool-per-destination")
 @both_loops
+@pytest.mark.full_except("asyncio")
 def test_the_bounds_hold_and_waiting_counts_in_the_total(run):
     async def main() -> None:
         sender = Sender(max_per_endpoint=2, max_connections=2)
@@ -405,6 +408,7 @@ def test_cancelling_closes_the_connection_and_frees_the_slot(run):
 
 @pytest.mark.promise("cancelled-sends-free-slots")
 @both_loops
+@pytest.mark.full_except("asyncio")
 def test_o64_ten_thousand_cancelled_sends_leave_every_slot(run):
     async def main() -> None:
         sender = Sender(max_connections=20, max_per_endpoint=10)

@@ -58,6 +58,7 @@ def proxy(table: str) -> Iterator[Proxy]:
 
 
 @pytest.mark.promise("services-real")
+@pytest.mark.full
 def test_a_durable_server_has_the_settings_that_a_benchmark_claims(own_postgres: PostgresServer) -> None:
     with psycopg.connect(own_postgres.url()) as connection:
         assert [shown(connection, name) for name in ("fsync", "synchronous_commit", "full_page_writes")] == ["on"] * 3
@@ -85,6 +86,7 @@ def test_the_shared_server_gives_each_test_an_empty_database_and_takes_it_back(
 
 
 @pytest.mark.promise("services-real")
+@pytest.mark.full
 def test_after_an_immediate_restart_the_committed_row_is_there_on_the_same_url(own_postgres: PostgresServer) -> None:
     url = own_postgres.url()
     with psycopg.connect(url) as kept:
@@ -106,6 +108,7 @@ def test_after_an_immediate_restart_the_committed_row_is_there_on_the_same_url(o
 
 
 @pytest.mark.promise("postgres-reconnects")
+@pytest.mark.full
 def test_a_server_that_turned_read_only_ends_its_sessions_and_refuses_writes(own_postgres: PostgresServer) -> None:
     url = own_postgres.url()
     with psycopg.connect(url, autocommit=True) as before:
@@ -122,6 +125,7 @@ def test_a_server_that_turned_read_only_ends_its_sessions_and_refuses_writes(own
     assert rows(url) == ["kept"]
 
 
+@pytest.mark.full
 def test_settings_and_sessions_can_be_changed_from_outside(own_postgres: PostgresServer) -> None:
     own_postgres.set("work_mem", "7MB")
     with (
@@ -138,6 +142,7 @@ def test_settings_and_sessions_can_be_changed_from_outside(own_postgres: Postgre
         assert shown(connection, "work_mem") == "4MB"
 
 
+@pytest.mark.full
 def test_a_port_that_was_taken_meanwhile_is_exchanged_for_another(
     postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -150,6 +155,7 @@ def test_a_port_that_was_taken_meanwhile_is_exchanged_for_another(
 
 
 @pytest.mark.promise("services-real")
+@pytest.mark.full
 def test_nothing_is_left_of_a_server_whose_starter_was_killed() -> None:
     script = (
         "import sys\n"
@@ -378,6 +384,7 @@ def test_refusing_resets_new_connections_and_keeps_the_old(table: str, proxy: Pr
 
 
 @pytest.mark.promise("services-real")
+@pytest.mark.full
 def test_frozen_nothing_arrives_and_thawed_nothing_is_lost(table: str, proxy: Proxy) -> None:
     with psycopg.connect(proxy.url_of(table), autocommit=True) as client:
         proxy.freeze(True)
@@ -406,6 +413,7 @@ def test_cut_all_ends_every_connection_even_a_frozen_one(table: str, proxy: Prox
     assert rows(proxy.url_of(table)) == []
 
 
+@pytest.mark.full
 def test_a_server_that_ends_a_session_is_heard_through_the_proxy(own_postgres: PostgresServer) -> None:
     with (
         Proxy.start(own_postgres.url()) as proxy,

@@ -114,6 +114,7 @@ def killed_in_the_end(process: subprocess.Popen[bytes]) -> Iterator[subprocess.P
 
 
 @pytest.mark.promise("poison-attempted-alone")
+@pytest.mark.full_except("sqlite")
 def test_one_poison_among_two_hundred_costs_its_neighbours_an_attempt_each_at_most(shop: Shop) -> None:
     shop.enqueue([{"n": n, "poison": n == 20} for n in range(200)])
     with killed_in_the_end(shop.worker("--processes", "2", "--until-idle")) as fleet:
@@ -138,6 +139,7 @@ def test_one_poison_among_two_hundred_costs_its_neighbours_an_attempt_each_at_mo
 
 
 @pytest.mark.promise("poison-attempted-alone", "children-find-the-application")
+@pytest.mark.full
 def test_the_process_that_embeds_a_worker_is_not_taken_down_again(shop: Shop) -> None:
     """A script of its own, not the command: the children find the application through the script."""
     shop.enqueue([{"n": n, "poison": n == 3} for n in range(6)])
@@ -182,6 +184,7 @@ async def job(context, payload):
 
 
 @pytest.mark.promise("children-find-the-application")
+@pytest.mark.full
 def test_children_find_an_application_of_several_modules_with_its_own_ledger(shop: Shop) -> None:
     """What is handled elsewhere, the ledger of the command line, and a file that means another one; and a library that
     ends the process with a status, as often as it is tried.
@@ -231,6 +234,7 @@ def _unguarded(shop: Shop, end: str) -> Path:
 @pytest.mark.promise("no-script-runs-twice")
 @pytest.mark.parametrize("end", UNGUARDED.values(), ids=UNGUARDED)
 @pytest.mark.parametrize("how", [["shop_tasks.py"], ["-m", "shop_tasks"]], ids=["script", "module"])
+@pytest.mark.full_except("sqlite-module-no guard", "postgres-module-no guard")
 def test_what_has_no_guard_is_not_run_again_by_a_child(shop: Shop, end: str, how: list[str]) -> None:
     tops = _unguarded(shop, end)
     shop.enqueue([{"n": n} for n in range(3)])
@@ -243,6 +247,7 @@ def test_what_has_no_guard_is_not_run_again_by_a_child(shop: Shop, end: str, how
 
 
 @pytest.mark.promise("no-script-runs-twice", "poison-attempted-alone")
+@pytest.mark.full
 def test_a_poison_in_a_script_without_a_guard_ends_as_a_dead_letter(shop: Shop) -> None:
     """It takes the script with it, alone, as often as its budget permits."""
     tops = _unguarded(shop, UNGUARDED["no guard"])
@@ -259,6 +264,7 @@ def test_a_poison_in_a_script_without_a_guard_ends_as_a_dead_letter(shop: Shop) 
 
 
 @pytest.mark.promise("children-end-with-their-work")
+@pytest.mark.full
 def test_a_burst_waits_for_what_its_children_attempt(shop: Shop) -> None:
     """However long: ended with the burst it would be lost again, though it is innocent. The drain time is 2 s."""
     shop.enqueue([{"n": 1, "s": 4.0}])
@@ -329,6 +335,7 @@ def test_an_outcome_is_durable_before_the_next_suspect_can_take_it_down(tmp_path
 
 
 @pytest.mark.promise("alone-is-alone")
+@pytest.mark.full
 def test_of_suspects_that_take_turns_none_pays_for_another(shop: Shop) -> None:
     """Each second one kills the child at once, when the one before it has only just ended in it."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("slots=50", "slots=50, solo_children=1")
@@ -341,6 +348,7 @@ def test_of_suspects_that_take_turns_none_pays_for_another(shop: Shop) -> None:
 
 
 @pytest.mark.promise("worker-held-loop")
+@pytest.mark.full
 def test_one_that_holds_the_event_loop_holds_up_the_next_suspect_for_a_while_only(shop: Shop) -> None:
     """Its child answers nobody any more: it ends, as if it had been killed."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("slots=50, lease_s=1.0", "slots=9, lease_s=0.4")
@@ -356,6 +364,7 @@ def test_one_that_holds_the_event_loop_holds_up_the_next_suspect_for_a_while_onl
 
 @pytest.mark.promise("gated-suspects-cost-little")
 @pytest.mark.parametrize("children", [8, 0])
+@pytest.mark.full
 def test_a_suspect_behind_a_gate_keeps_no_burst_and_holds_up_no_others(shop: Shop, children: int) -> None:
     """Due all the time, and not to be had: a worker that does it itself works as usual meanwhile."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("slots=50", f"slots=50, solo_children={children}")
@@ -372,6 +381,7 @@ def test_a_suspect_behind_a_gate_keeps_no_burst_and_holds_up_no_others(shop: Sho
 
 
 @pytest.mark.promise("solo-lane-is-wide")
+@pytest.mark.full_except("sqlite")
 def test_what_a_lost_node_had_is_not_a_queue_of_one(shop: Shop) -> None:
     """60 suspects of a quarter of a second each, one after the other, would take 15 s."""
     shop.enqueue([{"n": n, "s": 0.25} for n in range(60)])
@@ -388,6 +398,7 @@ def test_what_a_lost_node_had_is_not_a_queue_of_one(shop: Shop) -> None:
 
 
 @pytest.mark.promise("solo-lane-is-wide")
+@pytest.mark.full
 def test_children_end_with_their_worker_however_it_ends(shop: Shop) -> None:
     shop.enqueue([{"n": n, "s": 30} for n in range(2)])
     lost(shop)
@@ -406,6 +417,7 @@ def test_children_end_with_their_worker_however_it_ends(shop: Shop) -> None:
 
 
 @pytest.mark.promise("children-end-with-their-work")
+@pytest.mark.full
 def test_children_drain_while_their_worker_does(shop: Shop) -> None:
     """At once, and not only when it is done: a supervisor gives a worker one drain, and not two."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("drain_s=2.0", "drain_s=15.0")
@@ -430,6 +442,7 @@ def test_children_drain_while_their_worker_does(shop: Shop) -> None:
 
 
 @pytest.mark.promise("children-end-with-their-work", "worker-drain")
+@pytest.mark.full
 def test_a_signal_to_every_process_drains_what_is_attempted_alone(shop: Shop) -> None:
     """As from ``systemctl stop``: the child gets it too, and then hears from its worker."""
     text = (shop.folder / "shop_tasks.py").read_text().replace("drain_s=2.0", "drain_s=15.0")
@@ -467,6 +480,7 @@ def test_no_child_is_started_where_nothing_was_lost(shop: Shop) -> None:
 
 
 @pytest.mark.promise("poison-attempted-alone", "alone-is-alone", "where-no-child-can-begin")
+@pytest.mark.full
 def test_a_worker_whose_application_cannot_be_found_attempts_alone_what_must_be(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

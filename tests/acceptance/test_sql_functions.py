@@ -54,6 +54,7 @@ VALUES = [
 
 @pytest.mark.promise("sql-functions")
 @pytest.mark.parametrize("sql_first", [True, False])
+@pytest.mark.full_except("False")
 def test_python_and_sql_name_and_hash_the_same_work_alike(ledger: Ledger, sql_first: bool) -> None:
     def by_sql(n: int, value: object) -> tuple[Any, ...]:
         return ledger.row(
@@ -139,6 +140,7 @@ def test_the_callers_transaction_decides(ledger: Ledger) -> None:
 
 @pytest.mark.promise("postgres-dedupe-race")
 @pytest.mark.parametrize(("end", "decided"), [("COMMIT", "duplicate"), ("ROLLBACK", "created")])
+@pytest.mark.full_except("COMMIT-duplicate")
 def test_the_same_key_in_an_open_transaction_is_waited_for(
     ledger: Ledger, database: str, end: str, decided: str
 ) -> None:

@@ -37,6 +37,7 @@ def app(tmp_path: Path) -> Iterator[Redrive]:
 
 @pytest.mark.parametrize("until_idle", [True, False], ids=["until-idle", "burst"])
 @pytest.mark.parametrize("concurrency", [1, 5])
+@pytest.mark.full_except("1-until-idle")
 def test_run_ends_after_the_other_work(app: Redrive, until_idle: bool, concurrency: int) -> None:
     app.limits.set(Gate(GateKind.HANDLER, "hangs"), concurrency=concurrency)
     jobs = [app.enqueue("hangs", key=key) for key in range(4)]
@@ -61,6 +62,7 @@ def test_sandbox_names_the_stuck_handler(app: Redrive) -> None:
             asyncio.run(asyncio.wait_for(sandbox.drain_async(), DEADLINE_S))
 
 
+@pytest.mark.full
 def test_other_work_continues_when_the_retry_after_a_restart_is_stuck(
     app: Redrive, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -93,6 +93,7 @@ def deliver(
         (524, "unknown", "http_gateway"),
     ],
 )
+@pytest.mark.full_except("200-delivered-ok")
 def test_what_a_status_means(tmp_path: Path, status: int, outcome: str, category: str) -> None:
     recorded, ends, _ = deliver(tmp_path, sequence(status), policy=Policy(max_attempts=1))
     assert recorded == [(outcome, category)]
@@ -110,6 +111,7 @@ def test_being_told_to_wait_costs_no_attempt_and_ends_with_the_age(tmp_path: Pat
 
 @pytest.mark.promise("budget-last-attempt", "one-attempt-one-request")
 @pytest.mark.parametrize("status", [403, 500])
+@pytest.mark.full_except("403")
 def test_exactly_the_configured_number_of_requests_arrives(tmp_path: Path, status: int) -> None:
     """O-03: a receiver that always refuses sees max_attempts requests (one, where a retry cannot help), then none."""
     overrides = (("403", "retryable"),)
@@ -192,6 +194,7 @@ def test_a_receiver_that_had_it_before_and_refuses_all_the_same_is_counted_too(t
 
 @pytest.mark.promise("policy-retry-after-floor")
 @pytest.mark.parametrize("status", [429, 503])
+@pytest.mark.full_except("429")
 def test_the_next_request_comes_not_before_retry_after(tmp_path: Path, status: int) -> None:
     with rig(tmp_path, sequence((status, {"Retry-After": "1"}, b""), 200), random=lambda: 0.0) as (app, receiver):
         app.destinations.add("a", plain(receiver))
@@ -228,6 +231,7 @@ def test_retry_after_may_be_a_date(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "text", ["-3", "+3", "1.5", "120junk", "", "Tue, 31 Feb 2026 00:00:00 GMT", "\u0661\u0662\u0660", "1, 2"]
 )
+@pytest.mark.full_except("-3")
 def test_a_malformed_retry_after_is_no_retry_after(tmp_path: Path, text: str) -> None:
     """O-04. The own backoff applies, and the worker goes on."""
     raw = b"HTTP/1.1 503 No\r\nContent-Length: 0\r\nConnection: close\r\nRetry-After: " + text.encode() + b"\r\n\r\n"
@@ -241,6 +245,7 @@ def test_a_malformed_retry_after_is_no_retry_after(tmp_path: Path, text: str) ->
 
 @pytest.mark.promise("policy-retry-after-floor")
 @pytest.mark.parametrize("text", ["9999999999", "9" * 20, "9" * 400])
+@pytest.mark.full_except("9999999999")
 def test_a_huge_retry_after_is_clamped_and_past_the_age_it_ends(tmp_path: Path, text: str) -> None:
     """O-05: clamped before any arithmetic; past the age budget it is a dead letter, at once."""
     with rig(tmp_path, sequence((429, {"Retry-After": text}, b""))) as (app, receiver):
@@ -268,6 +273,7 @@ def test_a_huge_retry_after_is_clamped_and_past_the_age_it_ends(tmp_path: Path, 
 
 @pytest.mark.promise("no-redirect")
 @pytest.mark.parametrize("status", [301, 302, 303, 307, 308])
+@pytest.mark.full_except("301")
 def test_a_redirect_is_not_followed_and_nobody_else_sees_anything(tmp_path: Path, status: int) -> None:
     """O-69, O-70: the internal canary sees no connection at all, so no signature and no secret header either."""
     with Receiver() as canary:
@@ -292,6 +298,7 @@ def test_a_redirect_is_not_followed_and_nobody_else_sees_anything(tmp_path: Path
     ],
     ids=["no answer", "closed", "half a head", "no status", "502"],
 )
+@pytest.mark.full_except("closed")
 def test_without_a_whole_answer_the_outcome_is_unknown_and_retried(tmp_path: Path, reply: Reply, category: str) -> None:
     recorded, ends, _ = deliver(tmp_path, sequence(reply, 200), timeouts=BRIEF)
     assert recorded == [("unknown", category), ("delivered", "ok")]

@@ -91,6 +91,7 @@ def test_the_fan_out_is_frozen_at_the_first_publish(tmp_path: Path) -> None:
 
 @pytest.mark.promise("identity-conflict")
 @pytest.mark.parametrize("change", ["payload", "type", "content type"])
+@pytest.mark.full_except("payload")
 def test_the_same_event_id_with_something_else_is_a_conflict(tmp_path: Path, change: str) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", plain(receiver, "/a"))
@@ -213,6 +214,7 @@ def test_a_worker_that_meets_a_disabled_destination_gives_the_lease_back_and_hol
 
 
 @pytest.mark.promise("disabled-parked")
+@pytest.mark.full
 def test_an_event_published_right_after_enable_is_not_held_by_a_workers_older_view(tmp_path: Path) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", plain(receiver, "/a"))

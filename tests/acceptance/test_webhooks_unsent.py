@@ -93,6 +93,7 @@ def test_a_name_that_leads_to_a_forbidden_address_is_quarantined_without_a_conne
 @pytest.mark.promise("local-names")
 @pytest.mark.parametrize("name", ["host.docker.internal", "billing.shop", "db.local"])
 @pytest.mark.parametrize("private", [True, False])
+@pytest.mark.full_except("True-host.docker.internal")
 def test_a_name_of_the_hosts_file_is_found_where_private_addresses_are_allowed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, private: bool
 ) -> None:
@@ -168,6 +169,7 @@ def test_what_was_certainly_not_sent_is_retried(tmp_path: Path, reason: str, mon
 
 
 @pytest.mark.promise("worker-slow-does-not-block")
+@pytest.mark.full
 def test_a_slow_destination_does_not_hold_up_the_others(tmp_path: Path) -> None:
     """O-59: within the slots there are, a destination that does not answer costs the healthy one nothing."""
 
@@ -192,6 +194,7 @@ def test_a_slow_destination_does_not_hold_up_the_others(tmp_path: Path) -> None:
         asyncio.run(main())
 
 
+@pytest.mark.full
 def test_the_default_policy_spreads_its_retries_over_days(tmp_path: Path) -> None:
     """The whole default schedule against a receiver that is down, on a fast clock."""
     from redrive.domain.policy import WEBHOOKS

@@ -105,6 +105,7 @@ def test_the_payload_is_sent_byte_for_byte_on_every_attempt(tmp_path: Path, body
     ],
     ids=["json", "text", "binary", "empty", "bytearray"],
 )
+@pytest.mark.full_except("json")
 def test_payloads_of_other_kinds(tmp_path: Path, payload: Any, content_type: str, body: bytes) -> None:
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a")))
@@ -267,6 +268,7 @@ def test_no_secret_is_in_any_file_log_error_or_output(
 
 @pytest.mark.promise("signing-secret-missing")
 @pytest.mark.parametrize("value", [None, "garbage", "whsec_short", "", "whpk_AAAA"], ids=str)
+@pytest.mark.full_except("None")
 def test_a_secret_that_cannot_be_used_defers_and_costs_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, value: str | None
 ) -> None:
@@ -294,6 +296,7 @@ def test_a_secret_that_cannot_be_used_defers_and_costs_nothing(
 
 
 @pytest.mark.promise("deferred-own-fault-charged")
+@pytest.mark.full
 def test_the_twentieth_own_fault_in_a_row_is_charged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     from redrive.worker.settings import WorkerSettings
 

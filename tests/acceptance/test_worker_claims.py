@@ -97,6 +97,7 @@ def test_what_a_claim_brings_while_a_handler_holds_the_event_loop_is_not_lost(ur
 
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("kind", ["async", "sync"])
+@pytest.mark.full_except("sqlite-async", "postgres-sync")
 def test_a_claim_that_waited_for_a_lock_for_longer_than_a_lease_is_used(url: str, kind: str) -> None:
     ran: list[int] = []
     with made(url, worker=SHORT) as app:
@@ -125,6 +126,7 @@ def test_a_claim_that_waited_for_a_lock_for_longer_than_a_lease_is_used(url: str
 
 
 @pytest.mark.promise("deferred-nothing-started")
+@pytest.mark.full
 def test_what_cannot_be_extended_and_has_not_begun_goes_back_uncharged(tmp_path: Path) -> None:
     """The claim's answer comes late, and the ledger is busy when the worker asks whether the lease is still its own."""
     ran: list[int] = []

@@ -157,6 +157,7 @@ def test_a_refused_outcome_is_one_alarm_and_not_one_a_try(tmp_path: Path, caplog
 
 @pytest.mark.promise("worker-raising-row")
 @pytest.mark.parametrize("call", ["claim", "next_due", "overdue", "extend_sync"])
+@pytest.mark.full_except("overdue")
 def test_a_ledger_that_fails_for_a_while_does_not_end_the_worker(tmp_path: Path, call: str) -> None:
     settings = WorkerSettings(slots=2, reap_s=0.02, poll_s=0.05, lease_s=0.3)
     with make(tmp_path, worker=settings) as app:
@@ -178,6 +179,7 @@ def test_a_ledger_that_fails_for_a_while_does_not_end_the_worker(tmp_path: Path,
 
 
 @pytest.mark.promise("worker-outage")
+@pytest.mark.full
 def test_after_an_outage_longer_than_a_lease_nothing_that_runs_is_charged(tmp_path: Path) -> None:
     """Two workers: neither may take the other's leases for lost, nor its own."""
     settings = WorkerSettings(slots=10, reap_s=0.02, poll_s=0.05, lease_s=1.5, drain_s=2)

@@ -139,6 +139,7 @@ def test_a_handler_that_blocks_the_event_loop_loses_no_lease(tmp_path: Path) -> 
 
 
 @pytest.mark.promise("worker-held-loop")
+@pytest.mark.full
 def test_what_holds_the_event_loop_for_good_does_not_keep_its_neighbours_from_others(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -383,6 +384,7 @@ def test_every_sync_job_that_is_leased_has_a_thread_of_its_own_by_default(tmp_pa
 
 
 @pytest.mark.promise("deferred-nothing-started")
+@pytest.mark.full
 def test_a_job_that_starts_while_the_drain_begins_is_either_run_or_given_back_and_never_both(tmp_path: Path) -> None:
     for turn in range(15):
         ran: list[int] = []

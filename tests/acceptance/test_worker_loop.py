@@ -280,6 +280,7 @@ def test_two_worker_processes_share_work_and_run_each_piece_once(tmp_path: Path)
 # --- what is left behind --------------------------------------------------------------------------------
 
 
+@pytest.mark.full
 def test_twenty_thousand_jobs_leave_nothing_behind_in_memory(tmp_path: Path) -> None:
     with make(tmp_path, worker=WorkerSettings(slots=200)) as app:
 
@@ -374,6 +375,7 @@ print(most)
 
 
 @pytest.mark.promise("worker-garbage")
+@pytest.mark.full
 def test_what_failed_jobs_leave_is_collected_as_python_does(tmp_path: Path) -> None:
     """Exceptions that refer to themselves wait for the garbage collector, with all that they hold."""
     count = 4000

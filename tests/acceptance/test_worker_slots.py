@@ -38,6 +38,7 @@ def _work_off(app: Any) -> None:
 
 
 @pytest.mark.promise("block-on-retry-after", "worker-claims-free-slots")
+@pytest.mark.full_except("sqlite")
 def test_work_that_is_withdrawn_before_its_first_step_gives_its_slot_back(url: str) -> None:
     """The first of a claim asks everybody to wait before the others have begun."""
     ran: list[int] = []
@@ -78,6 +79,7 @@ def test_work_that_somebody_cancels_before_its_first_step_goes_back_uncharged(
 
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("stops", [False, True])
+@pytest.mark.full_except("True")
 def test_what_a_claim_brings_twice_begins_once(tmp_path: Path, stops: bool) -> None:
     """As one would that was to find what an answer that was lost may have held; the worker may be about to stop."""
     ran: list[int] = []

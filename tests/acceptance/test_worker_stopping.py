@@ -87,6 +87,7 @@ def _read(child: subprocess.Popen[str], word: str) -> None:
 
 
 @pytest.mark.promise("worker-drain")
+@pytest.mark.full
 def test_a_worker_ends_soon_after_its_drain_though_nothing_can_be_written(url: str, tmp_path: Path) -> None:
     with made(url) as app, worker(app, tmp_path) as child:
         with unwritable(url):
@@ -103,6 +104,7 @@ def test_a_worker_ends_soon_after_its_drain_though_nothing_can_be_written(url: s
 
 
 @pytest.mark.promise("worker-drain")
+@pytest.mark.full
 def test_outcomes_are_written_as_soon_as_the_ledger_takes_them(url: str, tmp_path: Path) -> None:
     with made(url) as app, worker(app, tmp_path) as child:
         with unwritable(url):
@@ -169,6 +171,7 @@ def _started(folder: Path, *command: str) -> Iterator[subprocess.Popen[str]]:
         ("await loop.run_in_executor(pool, time.sleep, 60)", ["-m", "redrive", "worker"], LEAVE_S + SOON_S),
     ],
 )
+@pytest.mark.full
 def test_a_handler_that_waits_for_a_thread_does_not_outlive_the_drain(
     tmp_path: Path, work: str, command: list[str], within_s: float
 ) -> None:
@@ -220,6 +223,7 @@ if __name__ == "__main__":
 
 @pytest.mark.promise("worker-drain")
 @pytest.mark.parametrize("how", ["fork", "spawn"])
+@pytest.mark.full_except("fork")
 def test_a_parent_of_ones_own_may_pass_on_the_signal_that_every_process_gets(tmp_path: Path, how: str) -> None:
     """As from ``systemctl stop``."""
     with made(f"sqlite:///{tmp_path / 'ledger.db'}") as app:

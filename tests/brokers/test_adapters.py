@@ -189,6 +189,7 @@ def test_a_stream_entry_without_a_body_is_read_as_json(request: pytest.FixtureRe
 
 
 @pytest.mark.parametrize("version", [5, 6])
+@pytest.mark.full
 def test_bullmq_adds_reads_and_retries_jobs_of_a_node_worker(request: pytest.FixtureRequest, version: int) -> None:
     table = new_queue(request, "bullmq")
     node_worker(table, 0, version=version)

@@ -82,6 +82,7 @@ def relay(url: str, tls: ssl.SSLContext | None = None) -> Iterator[Relay]:
     [(b'"DISCONNECT"', "connection_lost", 60), pytest.param(b'"SILENCE"', "timeout_sent", 4, marks=pytest.mark.full)],
 )
 @pytest.mark.promise("send-no-hidden-retry")
+@pytest.mark.full_except("connection_lost-60-redis-stream")
 def test_a_lost_response_is_unknown_and_the_client_does_not_retry(
     request: pytest.FixtureRequest, kind: str, body: bytes, category: str, timeout: int
 ) -> None:

@@ -99,6 +99,7 @@ def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(
 
 
 @pytest.mark.promise("import-replay-watched")
+@pytest.mark.full
 def test_a_broken_consumer_receives_only_the_canary_and_siblings_nothing(rabbit: Rabbit, app: Redrive) -> None:
     rabbit.fail([b"%d" % number for number in range(60)])
     configure(orders=rabbit.table(idempotent=True))
@@ -118,6 +119,7 @@ def test_a_broken_consumer_receives_only_the_canary_and_siblings_nothing(rabbit:
     ok("verify")
 
 
+@pytest.mark.full
 def test_a_letter_from_an_unconfigured_queue_can_be_replayed_once_it_is_added(rabbit: Rabbit, app: Redrive) -> None:
     rabbit.publish(rabbit.sibling, b"invoice")
     until(lambda: rabbit.consume(rabbit.sibling, reject=True))
@@ -244,6 +246,7 @@ def test_an_sqs_message_without_room_for_an_id_returns_unchanged_and_is_recognis
 
 
 @pytest.mark.parametrize("broker", ["rabbitmq", pytest.param("sqs", marks=pytest.mark.full)])
+@pytest.mark.full
 def test_a_celery_task_fails_again_and_succeeds_after_a_fix(
     broker: str, app: Redrive, request: pytest.FixtureRequest
 ) -> None:

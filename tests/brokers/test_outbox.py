@@ -68,6 +68,7 @@ def test_only_committed_messages_are_published(
     assert app.operations.verify().ok
 
 
+@pytest.mark.full
 def test_a_node_worker_runs_a_sent_job(request: pytest.FixtureRequest, create: Factory) -> None:
     table = new_queue(request, "bullmq")
     node_worker(table, 0)

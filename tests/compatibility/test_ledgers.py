@@ -106,6 +106,7 @@ def let_go(app: Redrive, url: str) -> None:
 
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.full_except("0.3.0")
 def test_a_sqlite_ledger_is_taken_over_whole_and_worked_off(release: str, tmp_path: Path) -> None:
     with closing(sqlite3.connect(tmp_path / "ledger.db")) as connection:
         connection.executescript((HERE / release / "sqlite.sql").read_text(encoding="utf-8"))
@@ -114,6 +115,7 @@ def test_a_sqlite_ledger_is_taken_over_whole_and_worked_off(release: str, tmp_pa
 
 @pytest.mark.promise("deploy-earlier-ledger")
 @pytest.mark.parametrize("release", RELEASES[1:])
+@pytest.mark.full_except("0.3.0")
 def test_a_postgresql_ledger_is_taken_over_whole_and_worked_off(release: str, database: str) -> None:
     with psycopg.connect(database) as connection:
         connection.execute((HERE / release / "postgresql.sql").read_bytes())

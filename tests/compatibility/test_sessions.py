@@ -48,6 +48,7 @@ def check(release: str, folder: Path, ledger: str) -> None:
 
 @pytest.mark.promise("earlier-programs")
 @pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.full_except("0.3.0+35eea32")
 def test_what_worked_on_sqlite_works_and_answers_the_same(release: str, tmp_path: Path) -> None:
     check(release, tmp_path, f"sqlite:///{tmp_path}/shop.db")
 
@@ -56,6 +57,7 @@ def test_what_worked_on_sqlite_works_and_answers_the_same(release: str, tmp_path
 @pytest.mark.parametrize(
     "release", [*RELEASES[1:3], *(pytest.param(one, marks=pytest.mark.full) for one in RELEASES[3:])]
 )
+@pytest.mark.full_except("0.3.0")
 def test_what_worked_on_postgresql_works_and_answers_the_same(release: str, tmp_path: Path, database: str) -> None:
     check(release, tmp_path, database)
 

@@ -100,6 +100,7 @@ def decide(app: Redrive, desk: Desk) -> str:
 
 
 @pytest.mark.promise("audit-tells-each-decision")
+@pytest.mark.full_except("sqlite")
 def test_each_decision_says_who_did_what_from_what_to_what_why_and_from_where(desk: Desk, app: Redrive) -> None:
     delivery = decide(app, desk)
     found = app.audit.list(limit=100).items[::-1]
@@ -236,6 +237,7 @@ def test_pages_join_whatever_arrives_meanwhile(desk: Desk, audit: Audit) -> None
 
 
 @pytest.mark.promise("audit-searched")
+@pytest.mark.full_except("postgres")
 def test_an_export_can_be_checked_without_redrive(
     desk: Desk, app: Redrive, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -278,6 +280,7 @@ def test_text_stays_text_however_a_spreadsheet_separates_cells(desk: Desk, app: 
 
 
 @pytest.mark.promise("audit-searched", "audit-damage-found")
+@pytest.mark.full
 def test_a_long_audit_is_read_a_page_at_a_time(desk: Desk, audit: Audit) -> None:
     def many(tx: Tx, now: int) -> None:
         for number in range(2000):

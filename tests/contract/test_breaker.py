@@ -62,6 +62,7 @@ def breaker(line: Line) -> tuple[Any, ...]:
 # --- opening
 
 
+@pytest.mark.full_except("sqlite")
 def test_it_opens_in_the_transaction_of_the_report_and_says_why(line: Line) -> None:
     line.add(5, destination="d")
     line.add(2, destination="other")
@@ -102,6 +103,7 @@ def leased(line: Line) -> Lease:
 
 
 @pytest.mark.promise("breaker-opens-at-its-share")
+@pytest.mark.full_except("sqlite")
 def test_workers_that_see_a_destination_work_are_heard_before_its_breaker_opens(line: Line) -> None:
     """One worker has lost its network, and nine see every attempt succeed."""
     workers = [line.desk.register(f"w{n}") for n in range(2, 12)]
@@ -451,6 +453,7 @@ def pace(line: Line) -> tuple[Any, ...] | None:
 
 
 @pytest.mark.promise("paced-by-answers")
+@pytest.mark.full_except("sqlite")
 def test_a_destination_is_called_as_fast_as_it_answers(line: Line) -> None:
     line.add(100, destination="d")
     line.add(5, destination="other")

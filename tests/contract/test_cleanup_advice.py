@@ -24,6 +24,7 @@ def suggested(swept: Swept, table: str, *, children: bool = False) -> dict[str, 
 
 
 @pytest.mark.parametrize(("children", "left"), [(False, [2, 3, 4, 5]), (True, [2, 3, 5])])
+@pytest.mark.full_except("postgres-False-left0")
 def test_a_suggested_policy_respects_holds_and_children(swept: Swept, children: bool, left: list[int]) -> None:
     swept.do(
         'CREATE TABLE "Project" (id INTEGER PRIMARY KEY, "orgId" INTEGER NOT NULL)',
@@ -54,6 +55,7 @@ def test_a_suggested_policy_respects_holds_and_children(swept: Swept, children: 
     assert swept.notes() == left
 
 
+@pytest.mark.full_except("sqlite")
 def test_suggest_finds_composite_keys_and_numeric_expiry_times(swept: Swept) -> None:
     swept.do(
         "CREATE TABLE token (tenant_id INTEGER, id INTEGER, expires_at BIGINT, PRIMARY KEY (tenant_id, id))",
@@ -73,6 +75,7 @@ def test_suggest_finds_composite_keys_and_numeric_expiry_times(swept: Swept) -> 
 @pytest.mark.parametrize(
     "options", [{"children": [{"table": "line", "column": "note"}]}, {"soft_delete": "deleted", "where": "id > 0"}]
 )
+@pytest.mark.full_except("options0")
 def test_the_printed_grants_are_enough_to_sweep(swept_postgres: Swept, options: dict[str, Any]) -> None:
     swept, role = swept_postgres, f"sweeper_{secrets.token_hex(4)}"
     swept.make()

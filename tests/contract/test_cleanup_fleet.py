@@ -26,6 +26,7 @@ def stands(app: Redrive) -> list[tuple[str, int]]:
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
+@pytest.mark.full_except("postgres")
 def test_a_worker_of_before_a_deploy_leaves_children_whose_holds_it_does_not_know(swept: Swept) -> None:
     swept.make()
     swept.make(note="line", hold="line_hold")
@@ -54,6 +55,7 @@ def test_a_worker_of_before_a_deploy_leaves_children_whose_holds_it_does_not_kno
 
 
 @pytest.mark.promise("sweep-narrows")
+@pytest.mark.full_except("sqlite")
 def test_a_child_with_holds_may_be_declared_after_a_sweep_began(swept: Swept) -> None:
     swept.make()
     swept.make(note="line", hold="line_hold")
@@ -93,6 +95,7 @@ def test_a_partition_ends_once_no_worker_has_had_its_policy_for_hours(swept: Swe
 
 
 @pytest.mark.promise("sweep-no-ops")
+@pytest.mark.full_except("sqlite")
 def test_another_applications_workers_cost_a_sweep_no_attempt(swept: Swept, caplog: pytest.LogCaptureFixture) -> None:
     swept.make()
     swept.do(f"INSERT INTO note VALUES (1, 'acme', '{OLD}')")
@@ -113,6 +116,7 @@ def test_another_applications_workers_cost_a_sweep_no_attempt(swept: Swept, capl
 
 
 @pytest.mark.promise("sweep-no-ops")
+@pytest.mark.full_except("sqlite")
 def test_nor_do_those_that_sweep_another_database_by_a_policy_of_that_name(swept: Swept, tmp_path: Path) -> None:
     theirs = Swept.at(f"sqlite:///{tmp_path}/theirs.db", tmp_path)
     for one in (swept, theirs):
@@ -130,6 +134,7 @@ def test_nor_do_those_that_sweep_another_database_by_a_policy_of_that_name(swept
 
 
 @pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+@pytest.mark.full
 def test_what_no_worker_can_do_is_left_for_hours_and_ends_as_a_dead_letter_that_says_why(swept: Swept) -> None:
     swept.make()
     clock, looks = Clock(), 0
@@ -158,6 +163,7 @@ def test_what_no_worker_can_do_is_left_for_hours_and_ends_as_a_dead_letter_that_
 
 
 @pytest.mark.promise("sweep-one-set")
+@pytest.mark.full_except("sqlite")
 def test_a_large_tenant_is_divided_in_short_transactions(swept: Swept, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(admission, "LISTS_S", 0)
     swept.make()
@@ -209,6 +215,7 @@ def test_a_large_sweep_is_resumed_in_short_transactions_whatever_cuts_that_short
 
 
 @pytest.mark.promise("sweep-one-set")
+@pytest.mark.full_except("postgres")
 def test_a_tenant_at_its_ceiling_keeps_no_sweep_from_beginning(swept: Swept) -> None:
     swept.make()
     swept.do(f"INSERT INTO note VALUES (1, 'acme', '{OLD}'), (2, 'zoe', '{OLD}')")
@@ -222,6 +229,7 @@ def test_a_tenant_at_its_ceiling_keeps_no_sweep_from_beginning(swept: Swept) -> 
 
 
 @pytest.mark.promise("sweep-one-set")
+@pytest.mark.full_except("postgres")
 def test_partitions_that_a_restored_ledger_has_lost_are_put_back(swept: Swept) -> None:
     swept.make()
     swept.do(f"INSERT INTO note VALUES (1, 'acme', '{OLD}'), (2, 'zoe', '{OLD}')")

@@ -11,6 +11,7 @@ from redrive.errors import ConfigError
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
+@pytest.mark.full_except("postgres")
 def test_a_case_is_over_only_once_it_says_so(swept: Swept) -> None:
     cases = [
         ("BOOLEAN DEFAULT false NOT NULL", "false", True),
@@ -49,6 +50,7 @@ def test_a_case_is_over_only_once_it_says_so(swept: Swept) -> None:
         ("ms", 1_600_000_000_000, 1_900_000_000),  # which counts in seconds, by a mistake: no millisecond of 1970
     ],
 )
+@pytest.mark.full_except("postgres-s-1600000000-32503680000")
 def test_where_ages_are_numbers_releases_are_too(swept: Swept, unit: str, old: int, to_come: int) -> None:
     swept.make("BIGINT")
     swept.do(
@@ -81,6 +83,7 @@ def test_policies_of_one_table_cannot_find_its_holds_by_two_tenants(swept: Swept
 
 
 @pytest.mark.promise("sweep-fails-closed", "retention-check")
+@pytest.mark.full_except("postgres")
 def test_a_hold_that_would_not_keep_its_row_is_found_by_placing_one(swept: Swept) -> None:
     swept.make("TIMESTAMP DEFAULT CURRENT_TIMESTAMP")  # it closes each new case
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')")
@@ -93,6 +96,7 @@ def test_a_hold_that_would_not_keep_its_row_is_found_by_placing_one(swept: Swept
 
 
 @pytest.mark.promise("retention-check")
+@pytest.mark.full_except("postgres")
 def test_a_hold_on_trial_has_what_every_case_must_have(swept: Swept) -> None:
     swept.make()
     swept.do(
@@ -149,6 +153,7 @@ def test_nothing_goes_where_row_level_security_hides_holds(swept_postgres: Swept
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
+@pytest.mark.full_except("postgres")
 def test_a_case_holds_also_where_its_columns_spell_names_in_another_way(swept: Swept) -> None:
     kind = "TEXT COLLATE NOCASE" if swept.engine.name == "sqlite" else "CITEXT"
     if kind == "CITEXT":
@@ -167,6 +172,7 @@ def test_a_case_holds_also_where_its_columns_spell_names_in_another_way(swept: S
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held", "retention-check")
+@pytest.mark.full_except("sqlite")
 def test_tables_and_columns_may_have_capitals(swept: Swept) -> None:
     swept.do(
         'CREATE TABLE "Note" (id INTEGER PRIMARY KEY, "tenantId" VARCHAR(40) NOT NULL, '
@@ -206,6 +212,7 @@ def test_tenants_that_only_a_collation_takes_for_one_are_refused(swept_postgres:
 
 
 @pytest.mark.promise("retention-check")
+@pytest.mark.full
 def test_policies_may_name_the_tenants_of_one_table_of_holds_differently(swept: Swept) -> None:
     swept.make()
     swept.do(
@@ -220,6 +227,7 @@ def test_policies_may_name_the_tenants_of_one_table_of_holds_differently(swept: 
 
 
 @pytest.mark.promise("retention-check")
+@pytest.mark.full_except("sqlite")
 def test_cases_that_hold_nothing_that_they_name_are_found(swept: Swept) -> None:
     swept.make(released=swept.time)
     swept.do("INSERT INTO note VALUES (1, '17', '2020-01-01')", "INSERT INTO hold VALUES (1, 'acme', 1, NULL)")

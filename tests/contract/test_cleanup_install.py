@@ -104,6 +104,7 @@ def test_a_role_that_cannot_create_schemas_installs_in_its_current_schema(
     assert_holds_and_sweeps_work(swept, database=url)
 
 
+@pytest.mark.full
 def test_a_role_without_access_to_the_schema_is_told_what_to_grant(swept: Swept) -> None:
     install(swept)
     swept.do(f"GRANT CREATE ON SCHEMA public TO {ROLE}", f"GRANT ALL ON note, hold TO {ROLE}")

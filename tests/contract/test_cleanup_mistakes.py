@@ -27,6 +27,7 @@ def only_hint(findings: dict[str, str | None]) -> str:
     return hint
 
 
+@pytest.mark.full_except("postgres")
 def test_a_misspelled_quoted_column_is_refused(swept: Swept) -> None:
     make_notes(swept, "\"payState\" TEXT DEFAULT 'open'")
     (error,) = swept.findings(notes={**NOTES, "where": "\"payStatus\" <> 'open'"})
@@ -36,6 +37,7 @@ def test_a_misspelled_quoted_column_is_refused(swept: Swept) -> None:
     assert swept.notes() == [2, 3, 4]
 
 
+@pytest.mark.full_except("postgres")
 def test_the_start_of_a_hold_is_not_read_as_its_end(swept: Swept) -> None:
     starts, ends = ("legal_hold_set_at", "hold_date", "heldOn", "hold_start"), ("hold_expires_at", "holdEndDate")
     make_notes(swept, "hold_is_on BOOLEAN", *(f'"{name}" {swept.time}' for name in (*starts, *ends)))
@@ -51,6 +53,7 @@ def test_the_start_of_a_hold_is_not_read_as_its_end(swept: Swept) -> None:
     ("column", "kind", "options"),
     [("target_object_id", "target_content_type_id", {}), ("record_id", "record_type", {"where": "id > 0"})],
 )
+@pytest.mark.full_except("postgres-target_object_id-target_content_type_id-options0")
 def test_a_polymorphic_child_must_test_its_type(swept: Swept, column: str, kind: str, options: dict[str, str]) -> None:
     make_notes(swept)
     swept.do(
@@ -81,6 +84,7 @@ def test_a_hold_whose_foreign_key_is_not_to_the_key_needs_names(swept: Swept, ta
     assert swept.notes() == [3]
 
 
+@pytest.mark.full_except("postgres")
 def test_a_general_policy_cannot_override_a_longer_exception(swept: Swept) -> None:
     make_notes(swept, "kind TEXT")
     swept.do("UPDATE note SET kind = 'invoice' WHERE id = 2")
@@ -91,6 +95,7 @@ def test_a_general_policy_cannot_override_a_longer_exception(swept: Swept) -> No
     assert not swept.findings(notes=NOTES, invoices=invoices | {"keep": "7d"})
 
 
+@pytest.mark.full_except("postgres")
 def test_max_share_counts_rows_that_the_sweep_itself_unblocks(swept: Swept) -> None:
     make_notes(swept, "previous INTEGER REFERENCES note")
     swept.do("CREATE INDEX note_previous ON note (previous)", "UPDATE note SET previous = nullif(id - 1, 0)")
@@ -98,6 +103,7 @@ def test_max_share_counts_rows_that_the_sweep_itself_unblocks(swept: Swept) -> N
     assert swept.notes() == [1, 2, 3, 4]
 
 
+@pytest.mark.full_except("sqlite")
 def test_a_deferred_reference_to_a_rows_own_child_does_not_block_it(swept: Swept) -> None:
     make_notes(swept)
     swept.do(
@@ -113,6 +119,7 @@ def test_a_deferred_reference_to_a_rows_own_child_does_not_block_it(swept: Swept
     assert (swept.notes(), swept.notes("draft")) == ([4, 5], [4])
 
 
+@pytest.mark.full_except("postgres")
 def test_soft_delete_writes_times_in_the_format_of_the_age_column(swept: Swept) -> None:
     kind = "BIGINT" if swept.url.startswith("postgres") else "DATETIME"  # Prisma stores milliseconds in DATETIME
     swept.do(
@@ -125,6 +132,7 @@ def test_soft_delete_writes_times_in_the_format_of_the_age_column(swept: Swept) 
         assert db.exec_driver_sql("SELECT deleted_at - at FROM note").scalar_one() > 0
 
 
+@pytest.mark.full_except("postgres")
 def test_null_parts_of_a_composite_hold_match_any_value(swept: Swept) -> None:
     make_notes(swept)
     swept.do(
@@ -135,6 +143,7 @@ def test_null_parts_of_a_composite_hold_match_any_value(swept: Swept) -> None:
     assert swept.notes() == [1, 2, 4]
 
 
+@pytest.mark.full_except("postgres")
 def test_a_child_reached_by_several_paths_is_counted_once(swept: Swept) -> None:
     make_notes(swept)
     swept.do(
@@ -154,6 +163,7 @@ def test_a_child_reached_by_several_paths_is_counted_once(swept: Swept) -> None:
         {"children": [{"table": "tag", "column": "label", "holds": {"column": "number"}}]},
     ],
 )
+@pytest.mark.full_except("options0")
 def test_sqlite_does_not_scan_holds_or_children_for_each_row(tmp_path: Path, options: dict[str, Any]) -> None:
     swept, size, steps = Swept.at(f"sqlite:///{tmp_path}/shop.db", tmp_path), 1000, list[int]()
     swept.make()

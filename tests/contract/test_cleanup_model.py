@@ -65,12 +65,14 @@ def sweep(swept: Swept, policy: dict[str, Any], **others: dict[str, Any]) -> Sur
         ("TIMESTAMP", {}, ("0001-01-01 00:00:00", "1970-01-01 01:00:00", "-infinity", OLD)),
     ],
 )
+@pytest.mark.full_except("postgres-TIMESTAMP-options1-ages1")
 def test_zero_value_times_never_expire(swept: Swept, kind: str, options: Any, ages: Any) -> None:
     table(swept, "note", f"{ID}, at {kind}", *enumerate(ages, 1), indexes=("at",))
     sweep(swept, {**UNTENANTED, **options})
     assert swept.notes() == [1, 2, 3]
 
 
+@pytest.mark.full_except("sqlite")
 def test_where_selects_rows_and_is_validated(swept: Swept) -> None:
     notes(swept, "status TEXT", "closed :x", "open", None)
     for wrong in ("state = 'closed'", "id = 1) OR (id > 1", "true; SELECT 1"):
@@ -83,12 +85,14 @@ def test_where_selects_rows_and_is_validated(swept: Swept) -> None:
 @pytest.mark.parametrize(
     ("kind", "values"), [("BOOLEAN", (True, False, None)), ("TIMESTAMP", (FUTURE, OLD, None, "0001-01-01"))]
 )
+@pytest.mark.full_except("postgres-BOOLEAN-values0")
 def test_a_hold_on_the_row(swept: Swept, kind: str, values: Any) -> None:
     notes(swept, f"held {kind}", *values)
     (count,) = sweep(swept, {**NOTES, "holds": FLAG}).holds
     assert (swept.notes(), count.open, count.protected) == ([1], 1, 1)
 
 
+@pytest.mark.full_except("postgres")
 def test_several_hold_sources(swept: Swept) -> None:
     notes(swept, "held BOOLEAN", True, *[False] * 6)
     swept.do("UPDATE note SET tenant = 'zoe' WHERE id = 7")
@@ -109,6 +113,7 @@ def test_several_hold_sources(swept: Swept) -> None:
 
 
 @pytest.mark.parametrize("kind", ["CHAR(32)", "UUID"])
+@pytest.mark.full_except("postgres-CHAR(32)")
 def test_uuids_are_compared_by_value(swept: Swept, kind: str) -> None:
     dashed = [f"7d444840-9dc0-11d1-b245-5ffdce74fad{n}" for n in range(3)]
     bare = [one.replace("-", "") for one in dashed]
@@ -120,6 +125,7 @@ def test_uuids_are_compared_by_value(swept: Swept, kind: str) -> None:
     assert [str(key).replace("-", "") for key in swept.notes()] == bare[:2]
 
 
+@pytest.mark.full_except("postgres")
 def test_a_polymorphic_child_needs_a_condition(swept: Swept) -> None:
     notes(swept, "body TEXT", None, None)
     rows = (1, "Note", "1", False), (2, "User", "1", True), (3, "Note", "2", True)
@@ -131,6 +137,7 @@ def test_a_polymorphic_child_needs_a_condition(swept: Swept) -> None:
     assert (swept.notes(), swept.notes("file")) == ([2], [2, 3])
 
 
+@pytest.mark.full_except("postgres")
 def test_references_and_unexpired_children_block_only_their_own_row(swept: Swept) -> None:
     notes(swept, "body TEXT", None, None, None)
     rows = (1, 1, ago(400)), (2, 3, ago(4000))
@@ -142,6 +149,7 @@ def test_references_and_unexpired_children_block_only_their_own_row(swept: Swept
         assert db.execute(sa.select(PARTITION.c.bounds)).scalar_one()["blocked_by"] == {"line": 1, "invoice": 1}
 
 
+@pytest.mark.full
 def test_a_hold_twelve_cascades_down_protects_the_root(swept: Swept) -> None:
     notes(swept, "body TEXT", None, None)
     for level in range(12):
@@ -159,6 +167,7 @@ def test_a_hold_twelve_cascades_down_protects_the_root(swept: Swept) -> None:
     assert (swept.notes(), swept.notes("level11")) == ([1], [1])
 
 
+@pytest.mark.full_except("postgres")
 def test_rows_deleted_together_do_not_block_each_other(swept: Swept) -> None:
     notes(swept, "body TEXT", None, None, None)
     columns = f"{ID}, note INTEGER REFERENCES note, up INTEGER REFERENCES line {CASCADE}"
@@ -170,6 +179,7 @@ def test_rows_deleted_together_do_not_block_each_other(swept: Swept) -> None:
     assert (swept.notes(), swept.notes("line"), swept.notes("tag")) == ([2, 3], [3], [2, 9])
 
 
+@pytest.mark.full_except("sqlite")
 def test_a_tree_within_the_table_is_deleted_leaves_first(swept: Swept) -> None:
     notes(swept, f"up INTEGER REFERENCES note {CASCADE}", 1, 1, 2, None, 4)
     swept.do("CREATE INDEX note_up ON note (up)")
@@ -177,6 +187,7 @@ def test_a_tree_within_the_table_is_deleted_leaves_first(swept: Swept) -> None:
     assert swept.notes() == [4, 5]
 
 
+@pytest.mark.full_except("sqlite")
 def test_composite_keys(swept: Swept) -> None:
     keys = [(tenant, number) for tenant in ('a,"b', "c") for number in (1, 2, 3)]
     columns = "tenant CHAR(6), id INTEGER, at TIMESTAMP, PRIMARY KEY (tenant, id)"
@@ -193,6 +204,7 @@ def test_composite_keys(swept: Swept) -> None:
     assert (swept.notes(), swept.notes("line")) == ([2], [2])
 
 
+@pytest.mark.full_except("postgres")
 def test_tenant_periods_through_a_foreign_key(swept: Swept) -> None:
     periods = dict(enumerate(("30", "900", None, "0", "ever"), 1))
     table(swept, "org", f"{ID}, days TEXT", *periods.items())
@@ -207,6 +219,7 @@ def test_tenant_periods_through_a_foreign_key(swept: Swept) -> None:
 
 
 @pytest.mark.parametrize("kind", ["BOOLEAN", "TIMESTAMP"])
+@pytest.mark.full_except("postgres-TIMESTAMP")
 def test_soft_delete_by_expiry_time(swept: Swept, kind: str) -> None:
     table(swept, "note", f"{ID}, ends TIMESTAMP, gone {kind}", (1, ago(1), None), (2, ago(-1), None), indexes=("ends",))
     sweep(swept, {"table": "note", "tenant": False, "expires": "ends", "holds": False, "soft_delete": "gone"})
@@ -214,6 +227,7 @@ def test_soft_delete_by_expiry_time(swept: Swept, kind: str) -> None:
         assert list(map(bool, db.scalars(sa.text("SELECT gone FROM note ORDER BY id")))) == [True, False]
 
 
+@pytest.mark.full_except("sqlite")
 def test_a_row_that_a_trigger_keeps_also_keeps_its_children(swept: Swept) -> None:
     notes(swept, "body TEXT", None, None)
     table(swept, "line", f"id INTEGER REFERENCES note {CASCADE}", (1,), (2,), indexes=("id",))
@@ -234,6 +248,7 @@ def test_holds_declared_on_a_view_stop_sweeps_of_its_table(swept: Swept) -> None
 
 
 @pytest.mark.parametrize(("swept_as", "held_as"), [("note", "note_old"), ("note_old", "note")])
+@pytest.mark.full_except("note_old-note")
 def test_holds_apply_across_a_table_and_its_partitions(swept_postgres: Swept, swept_as: str, held_as: str) -> None:
     swept = swept_postgres
     swept.do(
@@ -265,6 +280,7 @@ RACES = {
 
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize("race", RACES)
+@pytest.mark.full_except("row flag")
 def test_a_batch_waits_for_an_uncommitted_change_and_obeys_it(swept_postgres: Swept, race: str) -> None:
     swept, (options, change) = swept_postgres, RACES[race]
     notes(swept, "held BOOLEAN", False)

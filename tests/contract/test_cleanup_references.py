@@ -12,6 +12,7 @@ NOTES = {**POLICY, "holds": HOLDS}
 
 
 @pytest.mark.promise("retention-check", "sweep-dead-tenant")
+@pytest.mark.full
 def test_of_a_foreign_key_of_two_columns_the_one_to_the_key_says_what_goes(swept: Swept) -> None:
     swept.make(tenant="INTEGER")
     swept.do(
@@ -31,6 +32,7 @@ def test_of_a_foreign_key_of_two_columns_the_one_to_the_key_says_what_goes(swept
 
 
 @pytest.mark.promise("retention-check")
+@pytest.mark.full_except("sqlite")
 def test_a_child_that_refers_to_something_else_is_refused(swept: Swept) -> None:
     swept.make(tenant="INTEGER")
     swept.do(
@@ -46,6 +48,7 @@ def test_a_child_that_refers_to_something_else_is_refused(swept: Swept) -> None:
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held", "retention-check")
+@pytest.mark.full_except("sqlite")
 def test_neither_held_rows_nor_cases_go_as_children(swept: Swept) -> None:
     swept.make()
     swept.do("ALTER TABLE note ADD COLUMN parent INTEGER REFERENCES note (id) ON DELETE CASCADE")
@@ -58,6 +61,7 @@ def test_neither_held_rows_nor_cases_go_as_children(swept: Swept) -> None:
 
 @pytest.mark.promise("sweep-dead-tenant", "sweep-keeps-what-is-held")
 @pytest.mark.parametrize(("action", "left"), [("", [1, 3]), ("ON DELETE CASCADE", [1, 3]), ("ON DELETE SET NULL", [3])])
+@pytest.mark.full_except("sqlite--left0", "postgres--left0")
 def test_a_closed_case_that_refers_to_its_row_holds_nobody_up_and_is_kept(
     swept: Swept, action: str, left: list[int]
 ) -> None:
@@ -78,6 +82,7 @@ def test_a_closed_case_that_refers_to_its_row_holds_nobody_up_and_is_kept(
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
+@pytest.mark.full_except("sqlite")
 def test_a_row_stays_with_a_child_that_is_held(swept: Swept) -> None:
     swept.make()
     swept.make(note="line", hold="line_hold")
@@ -97,6 +102,7 @@ def test_a_row_stays_with_a_child_that_is_held(swept: Swept) -> None:
 
 
 @pytest.mark.promise("sweep-narrows")
+@pytest.mark.full_except("postgres")
 def test_a_sweep_that_was_begun_with_holds_deletes_nothing_without_them(swept: Swept) -> None:
     swept.make()
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')", "INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
@@ -109,6 +115,7 @@ def test_a_sweep_that_was_begun_with_holds_deletes_nothing_without_them(swept: S
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
 @pytest.mark.parametrize("is_set", [True, False])
+@pytest.mark.full_except("postgres-True")
 def test_holds_count_however_another_policy_names_the_database_and_the_table(
     swept: Swept, is_set: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -129,6 +136,7 @@ def test_holds_count_however_another_policy_names_the_database_and_the_table(
 @pytest.mark.parametrize(
     ("hold", "tenant", "holds"), [("eu_hold", "tenant", False), ("hold", "tenant", False), ("hold", "org", HOLDS)]
 )
+@pytest.mark.full_except("postgres-eu_hold-tenant-False")
 def test_policies_of_another_databases_table_of_that_name_are_no_hindrance(
     swept: Swept, tmp_path: Path, hold: str, tenant: str, holds: Any
 ) -> None:
@@ -145,6 +153,7 @@ def test_policies_of_another_databases_table_of_that_name_are_no_hindrance(
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
+@pytest.mark.full_except("postgres")
 def test_a_tenants_name_is_not_cut_to_anothers(swept: Swept) -> None:
     swept.make(tenant="VARCHAR(4)")
     swept.do("INSERT INTO note VALUES (1, 'acme', '2020-01-01')")
@@ -154,6 +163,7 @@ def test_a_tenants_name_is_not_cut_to_anothers(swept: Swept) -> None:
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
+@pytest.mark.full_except("postgres")
 def test_a_hold_that_one_policy_of_a_table_knows_counts_for_all(swept: Swept) -> None:
     swept.make()
     swept.do(

@@ -75,6 +75,7 @@ def findings(url: str, **more: str) -> list[tuple[bool, str]]:
         ([SECOND * 1000], "s", [(True, "the newest note.age is from after 2160, when read with unit s")]),
     ],
 )
+@pytest.mark.full_except("ages0-None-said0")
 def test_ages_that_a_sqlite_policy_misreads_are_found(
     sqlite: tuple[sa.Engine, str], ages: list[str | int], unit: str | None, said: list[tuple[bool, str]]
 ) -> None:
@@ -86,6 +87,7 @@ def test_ages_that_a_sqlite_policy_misreads_are_found(
 
 
 @pytest.mark.promise("sweep-reads-ages", "retention-check")
+@pytest.mark.full
 def test_a_postgresql_age_without_a_zone_or_unit_is_told_or_refused(database: str) -> None:
     engine = sa.create_engine(database.replace("postgresql:", "postgresql+psycopg:"))
 
@@ -114,6 +116,7 @@ def test_a_postgresql_age_without_a_zone_or_unit_is_told_or_refused(database: st
 
 @pytest.mark.promise("sweep-reads-ages")
 @pytest.mark.parametrize("kind", ["DATETIME", "TEXT"])
+@pytest.mark.full_except("DATETIME")
 def test_sqlite_reads_times_however_they_are_written(sqlite: tuple[sa.Engine, str], kind: str) -> None:
     engine, url = sqlite
     with engine.begin() as db:
@@ -126,6 +129,7 @@ def test_sqlite_reads_times_however_they_are_written(sqlite: tuple[sa.Engine, st
 
 @pytest.mark.promise("sweep-reads-ages")
 @pytest.mark.parametrize(("unit", "factor"), [("s", 1), ("ms", 1000), ("us", 1_000_000)])
+@pytest.mark.full_except("s-1")
 def test_numbers_count_what_the_policy_says(sqlite: tuple[sa.Engine, str], unit: str, factor: int) -> None:
     engine, url = sqlite
     with engine.begin() as db:
@@ -145,6 +149,7 @@ def test_numbers_count_what_the_policy_says(sqlite: tuple[sa.Engine, str], unit:
         ("smallint", "smallint", "timestamptz", "1971-01-01", "infinity"),
     ],
 )
+@pytest.mark.full_except("uuid-uuid-timestamptz-2026-02-22 01:59:59.999999Z-2026-02-22 02:00Z")
 def test_postgresql_types(database: str, key: str, tenant: str, age: str, before: str, after: str) -> None:
     one, two = ("'7d444840-9dc0-11d1-b245-5ffdce74fad2'", "'7d444840-9dc0-11d1-b245-5ffdce74fad3'")
     if key not in ("uuid", "text"):

@@ -90,6 +90,7 @@ def test_children_are_refused_that_other_partitions_rows_may_have_too(swept_post
 
 
 @pytest.mark.promise("sweep-reads-ages")
+@pytest.mark.full_except("postgres")
 def test_no_row_is_old_enough_by_a_clock_that_was_ahead(swept: Swept) -> None:
     swept.make()
     young = datetime.now(UTC) - timedelta(days=170)
@@ -108,6 +109,7 @@ def test_no_row_is_old_enough_by_a_clock_that_was_ahead(swept: Swept) -> None:
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
+@pytest.mark.full_except("postgres")
 def test_a_case_that_ends_with_a_day_holds_until_it_is_over_everywhere(swept: Swept) -> None:
     swept.make(released="DATE")
     now = datetime.now(UTC)
@@ -121,6 +123,7 @@ def test_a_case_that_ends_with_a_day_holds_until_it_is_over_everywhere(swept: Sw
 
 
 @pytest.mark.promise("sweep-one-set")
+@pytest.mark.full_except("postgres")
 def test_rows_without_a_tenant_do_not_hide_those_of_tenants(swept: Swept) -> None:
     swept.make()
     swept.do(
@@ -215,6 +218,7 @@ def test_so_do_holds_that_are_placed_one_by_one(swept_postgres: Swept) -> None:
 
 
 @pytest.mark.promise("sweep-gives-way")
+@pytest.mark.full
 def test_who_places_holds_is_not_kept_from_it_by_an_installation(swept_postgres: Swept) -> None:
     swept = swept_postgres
     swept.make()
@@ -235,6 +239,7 @@ def test_who_places_holds_is_not_kept_from_it_by_an_installation(swept_postgres:
 
 @pytest.mark.promise("sweep-fails-closed")
 @pytest.mark.parametrize("hold", ["hold", "line_hold"])
+@pytest.mark.full_except("line_hold")
 def test_nothing_goes_where_a_hold_that_only_another_policy_finds_would_not_wait(
     swept_postgres: Swept, hold: str
 ) -> None:
@@ -264,6 +269,7 @@ def test_a_table_is_named_as_it_is_spelled(swept: Swept) -> None:
 
 
 @pytest.mark.promise("sweep-anonymises")
+@pytest.mark.full_except("postgres")
 def test_an_index_of_what_is_left_to_anonymise_is_used(swept: Swept) -> None:
     swept.make()
     swept.do(

@@ -73,6 +73,7 @@ def test_a_process_that_only_reads_sees_a_lease_run_out(bench: Bench) -> None:
 
 
 @pytest.mark.promise("ledger-clock-monotonic")
+@pytest.mark.full_except("sqlite")
 def test_times_on_the_ledger_never_decrease_under_a_jumping_clock(bench: Bench) -> None:
     made = bench.enqueue()
     hosts = [bench, bench.host(skew=-HOUR), bench.host(skew=-SECOND)]

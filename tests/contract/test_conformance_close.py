@@ -195,6 +195,7 @@ def test_repeated_deferrals_are_one_entry_and_a_count(bench: Bench) -> None:
 
 
 @pytest.mark.promise("deferred-own-fault-charged")
+@pytest.mark.full_except("sqlite")
 def test_the_twentieth_own_fault_in_a_row_is_charged(bench: Bench) -> None:
     made = bench.enqueue()
     for number in range(1, 21):
@@ -208,6 +209,7 @@ def test_the_twentieth_own_fault_in_a_row_is_charged(bench: Bench) -> None:
 
 
 @pytest.mark.promise("deferred-own-fault-charged")
+@pytest.mark.full_except("sqlite", "postgres")
 def test_interruptions_are_never_charged_however_many(bench: Bench) -> None:
     made = bench.enqueue()
     for _ in range(25):

@@ -60,6 +60,7 @@ def test_tenants_take_turns_whatever_the_size_of_their_backlog(line: Line) -> No
 
 
 @pytest.mark.parametrize("size", [1, 2, 3, 7])
+@pytest.mark.full_except("sqlite")
 def test_the_turn_goes_on_where_the_last_claim_ended(line: Line, size: int) -> None:
     for name in "abcde":
         line.add(12, tenant=name)
@@ -71,6 +72,7 @@ def test_the_turn_goes_on_where_the_last_claim_ended(line: Line, size: int) -> N
 
 
 @pytest.mark.promise("claims-are-fair")
+@pytest.mark.full_except("postgres")
 def test_a_tenant_of_many_destinations_does_not_starve_one_with_one(line: Line) -> None:
     """O-57: it gets its share as one tenant, however many destinations it has."""
     line.add_each({"tenant": "big", "destination": f"d{number}"} for number in range(1000))
@@ -84,6 +86,7 @@ def test_a_tenant_of_many_destinations_does_not_starve_one_with_one(line: Line) 
 @pytest.mark.promise("weights-are-served")
 @pytest.mark.parametrize("claimers", [1, 4])
 @pytest.mark.parametrize("sizes", [(1,), (2, 3), (4, 1, 9, 6, 2), (16,), (40, 64)])
+@pytest.mark.full_except("sqlite-sizes1-1", "postgres-sizes4-1")
 def test_weights_are_served_within_5_percent(line: Line, sizes: tuple[int, ...], claimers: int) -> None:
     """3:1:1, by tenants of one destination and of several."""
     line.gate(GateKind.TENANT, "a", weight=3)
@@ -103,6 +106,7 @@ def test_weights_are_served_within_5_percent(line: Line, sizes: tuple[int, ...],
 
 
 @pytest.mark.promise("claims-are-fair")
+@pytest.mark.full_except("sqlite")
 def test_an_idle_tenant_banks_no_credit(line: Line) -> None:
     line.add(5, tenant="a")
     line.add(300, tenant="b")
@@ -125,6 +129,7 @@ def test_more_tenants_than_one_step_are_all_served_once_before_any_twice(line: L
 
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.parametrize(("size", "many"), [(1, 150), (20, 600), (300, 600)])
+@pytest.mark.full_except("sqlite-20-600")
 def test_each_of_many_tenants_gets_one_whatever_a_claim_asks_for(line: Line, size: int, many: int) -> None:
     line.add_each({"tenant": f"t{number}"} for number in range(many) for _ in "ab")
     served = [lease for _ in range(many // size) for lease in line.take(size)]
@@ -151,6 +156,7 @@ def test_heads_that_are_not_due_leave_their_places_to_what_is(line: Line) -> Non
 
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.parametrize("size", [1, 2, 5])
+@pytest.mark.full_except("sqlite")
 def test_the_flows_of_a_tenant_take_turns(line: Line, size: int) -> None:
     for number in range(6):
         line.add(20, destination=f"d{number}")
@@ -160,6 +166,7 @@ def test_the_flows_of_a_tenant_take_turns(line: Line, size: int) -> None:
 
 
 @pytest.mark.promise("claims-are-fair")
+@pytest.mark.full_except("sqlite")
 def test_each_handlers_turns_are_its_own(line: Line) -> None:
     """One tenant, two handlers with several destinations each, claimed one by one in turn: nobody is passed over."""
     for handler in ("job", "other"):
@@ -172,6 +179,7 @@ def test_each_handlers_turns_are_its_own(line: Line) -> None:
 
 @pytest.mark.promise("claim-order", "order-inside-a-flow")
 @pytest.mark.parametrize("size", [1, 4])
+@pytest.mark.full_except("sqlite")
 def test_a_flow_is_served_by_priority_then_by_age(line: Line, size: int) -> None:
     desk = line.desk
     low, normal = line.add(3, priority=3), line.add(3, priority=2)
@@ -213,6 +221,7 @@ def test_a_retry_sleeps_until_it_is_due_and_then_takes_its_turn(line: Line) -> N
 
 
 @pytest.mark.promise("retry-not-early", "contract-on-postgresql")
+@pytest.mark.full_except("sqlite")
 def test_what_is_in_line_and_not_due_is_put_to_sleep_and_hides_nobody(line: Line) -> None:
     """As an older release leaves it."""
     later = line.add_each({"delay_us": MINUTE, "destination": f"d{n}", "priority": 0} for n in range(100))
@@ -354,6 +363,7 @@ def test_fresh_work_of_any_handler_comes_before_retries_of_another(line: Line) -
 
 @pytest.mark.promise("retry-share")
 @pytest.mark.parametrize("limit", [{"rate": "10/s", "burst": 1}, {"concurrency": 3}, {"rate": "100/s", "burst": 10}])
+@pytest.mark.full_except("sqlite-limit0")
 def test_under_a_limit_first_attempts_get_their_part_too(line: Line, limit: dict[str, object]) -> None:
     """A claim gets what the gate lets through, and whoever is asked for first has all of it."""
     waiting(line, 1, 150)
@@ -375,6 +385,7 @@ def test_under_a_limit_first_attempts_get_their_part_too(line: Line, limit: dict
 @pytest.mark.promise("handlers-take-turns")
 @pytest.mark.parametrize("limited", [False, True])
 @pytest.mark.parametrize("idle", [0, 5])
+@pytest.mark.full_except("sqlite-0-False", "postgres-0-False")
 def test_handlers_take_turns_however_many_have_nothing(line: Line, idle: int, limited: bool) -> None:
     for name in "abc":
         waiting(line, 1, 40, handler=name)
@@ -395,6 +406,7 @@ def test_handlers_take_turns_however_many_have_nothing(line: Line, idle: int, li
 
 
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.full_except("sqlite")
 def test_a_claim_is_full_while_anything_is_due(line: Line, seed: int) -> None:
     rng = random.Random(seed)
     each: dict[int, list[dict[str, object]]] = {0: [], 1: [], 2: []}

@@ -115,6 +115,7 @@ def test_closed_flows_never_fill_a_claim(line: Line) -> None:
 
 @pytest.mark.promise("blocked-flows-parked")
 @pytest.mark.parametrize("want", [1, 10])
+@pytest.mark.full_except("sqlite")
 def test_closed_flows_of_a_tenant_hide_none_of_its_others(line: Line, want: int) -> None:
     names = [f"d{number}" for number in range(400)]
     line.add_each({"destination": name} for name in names)
@@ -128,6 +129,7 @@ def test_closed_flows_of_a_tenant_hide_none_of_its_others(line: Line, want: int)
 
 
 @pytest.mark.promise("blocked-flows-parked")
+@pytest.mark.full_except("sqlite")
 def test_a_whale_does_not_hide_what_is_open_behind_a_tenants_closed_flows(line: Line) -> None:
     names = [f"d{number}" for number in range(200)]
     line.add_each({"tenant": "small", "destination": name} for name in names)
@@ -138,6 +140,7 @@ def test_a_whale_does_not_hide_what_is_open_behind_a_tenants_closed_flows(line: 
 
 
 @pytest.mark.promise("blocked-flows-parked")
+@pytest.mark.full_except("sqlite")
 def test_when_all_is_closed_a_claim_ends_by_saying_so(line: Line) -> None:
     line.add_each({"tenant": f"t{number % 350}", "destination": f"d{number}"} for number in range(700))
     line.gates(GateKind.DESTINATION, {f"d{n}": {"blocked_until": START + MINUTE + n} for n in range(700)})
@@ -170,6 +173,7 @@ def window(starts: list[int], burst: int, interval_us: float) -> None:
 
 @pytest.mark.promise("rate-within-its-burst")
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.full_except("sqlite-0", "postgres-2")
 def test_a_rate_holds_for_any_number_of_workers(line: Line, seed: int) -> None:
     """GCRA: whoever asks, whenever, from whichever process, and whatever became of the attempts."""
     desk, rng = line.desk, random.Random(seed)
@@ -223,6 +227,7 @@ def test_tokens_are_not_given_back(line: Line) -> None:
 
 @pytest.mark.parametrize("want", [5, 50])
 @pytest.mark.parametrize("kind", [GateKind.ALL, GateKind.HANDLER, GateKind.DESTINATION])
+@pytest.mark.full_except("sqlite-0-5")
 def test_tenants_under_one_rate_take_turns_at_its_tokens(line: Line, kind: GateKind, want: int) -> None:
     for number in range(12):
         line.add(10, tenant=f"t{number}", destination="d")
@@ -237,6 +242,7 @@ def test_tenants_under_one_rate_take_turns_at_its_tokens(line: Line, kind: GateK
 
 
 @pytest.mark.promise("weights-are-served")
+@pytest.mark.full_except("sqlite")
 def test_weights_hold_under_one_rate(line: Line) -> None:
     for name in "abc":
         line.add(150, tenant=name)
@@ -404,6 +410,7 @@ IN_FORCE = st.dictionaries(
 
 @settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(work=WORK, force=IN_FORCE, wants=st.lists(st.integers(1, 20), min_size=1, max_size=4), number=st.integers(1, 5))
+@pytest.mark.full
 def test_a_claim_takes_what_the_rules_allow_and_all_of_it(
     line: Line, work: list[Any], force: dict[Any, str], wants: list[int], number: int
 ) -> None:
@@ -476,6 +483,7 @@ def opener(desk: Desk) -> Any:
     return open_ledger(desk.url, "test", desk.clock)
 
 
+@pytest.mark.full_except("sqlite")
 def test_another_process_begins_its_turns_anywhere_and_loses_nothing(line: Line) -> None:
     for number in range(30):
         line.add(2, tenant=f"t{number}")

@@ -51,6 +51,7 @@ def test_so_many_and_not_one_more(line: Line, kind: GateKind, name: str) -> None
     assert len(line.claim(10).leases) == 2, "what has ended has given its place back"
 
 
+@pytest.mark.full_except("sqlite")
 def test_a_full_limit_hides_nobody(line: Line) -> None:
     for number in range(100):
         line.add(1, tenant=f"t{number}", destination="d")
@@ -144,6 +145,7 @@ def test_leases_without_a_limit_have_no_permits(line: Line) -> None:
     assert line.desk.ask("SELECT count(*) FROM @permit") == [(0,)]
 
 
+@pytest.mark.full_except("sqlite")
 def test_permits_of_ended_leases_do_not_pile_up(line: Line) -> None:
     line.add(200)
     line.limit(GateKind.TENANT, "acme", concurrency=10)
@@ -155,6 +157,7 @@ def test_permits_of_ended_leases_do_not_pile_up(line: Line) -> None:
 
 @pytest.mark.promise("concurrency-never-one-over")
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.full_except("sqlite-1")
 def test_never_one_over_whatever_happens(line: Line, seed: int) -> None:
     """Claims from three processes, ends, lost workers, late extensions, the reaper, time."""
     desk, rng = line.desk, random.Random(seed)
@@ -198,6 +201,7 @@ def test_never_one_over_whatever_happens(line: Line, seed: int) -> None:
 
 
 @pytest.mark.promise("concurrency-never-one-over")
+@pytest.mark.full_except("sqlite")
 def test_never_one_over_with_claims_at_the_same_time(line: Line) -> None:
     """Eight claimers through two processes, at once."""
     desk = line.desk

@@ -12,6 +12,7 @@ from redrive.domain.delivery import Closed, Decided, Disposition, Lease
 from redrive.domain.ports import Wants
 
 
+@pytest.mark.full_except("sqlite")
 def test_fifty_coroutines_each_get_their_own_answer(bench: Bench) -> None:
     batches = bench.together(
         *(bench.ledger.accept([work(f"k{n}"), work("shared")], "library", "p", False) for n in range(50))
@@ -22,6 +23,7 @@ def test_fifty_coroutines_each_get_their_own_answer(bench: Bench) -> None:
 
 
 @pytest.mark.promise("ledger-durable")
+@pytest.mark.full_except("sqlite", "postgres")
 def test_an_answer_is_durable_when_it_arrives(bench: Bench) -> None:
     """Another process sees each write as soon as the writer has its answer."""
     other = bench.host()
@@ -55,6 +57,7 @@ def test_a_wait_that_is_given_up_undoes_nothing(bench: Bench) -> None:
 
 
 @pytest.mark.promise("ledger-conformance", "ledger-many-processes", "contract-on-postgresql")
+@pytest.mark.full_except("sqlite", "postgres")
 def test_many_workers_of_three_processes_execute_each_delivery_once(bench: Bench) -> None:
     total = 120
     hosts = [bench, bench.host(), bench.host()]

@@ -151,6 +151,7 @@ def test_when_the_reaper_comes_first_the_finisher_is_fenced(bench: Bench) -> Non
 
 
 @pytest.mark.promise("reaper-fenced", "postgres-fenced")
+@pytest.mark.full_except("sqlite")
 def test_reaper_and_finisher_at_once_leave_one_end(bench: Bench) -> None:
     bench.enqueue_all([work(f"k{n}") for n in range(40)])
     leases = bench.reserve(40)
@@ -167,6 +168,7 @@ def test_reaper_and_finisher_at_once_leave_one_end(bench: Bench) -> None:
 
 
 @pytest.mark.promise("reaper-fenced", "ledger-conformance", "postgres-fenced")
+@pytest.mark.full_except("sqlite")
 def test_two_reapers_at_once_end_each_lease_once(bench: Bench) -> None:
     bench.enqueue_all([work(f"k{n}") for n in range(30)])
     leases = bench.reserve(30)

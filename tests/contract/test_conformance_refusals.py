@@ -192,6 +192,7 @@ def test_an_entry_cannot_be_rewritten(bench: Bench, table: str) -> None:
 
 @pytest.mark.promise("identity-tombstone", "ledger-append-only")
 @pytest.mark.parametrize("table", [*ENTRIES, "delivery_state"])
+@pytest.mark.full_except("sqlite", "postgres-delivery")
 def test_an_entry_cannot_be_deleted(bench: Bench, table: str) -> None:
     with_entries(bench)
     before = bench.rows(table)

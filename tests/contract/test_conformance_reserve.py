@@ -159,6 +159,7 @@ def test_two_workers_never_hold_the_same_delivery(bench: Bench) -> None:
 
 
 @pytest.mark.promise("budget-last-attempt", "exhausted-dead-letter", "dead-uses-no-capacity")
+@pytest.mark.full_except("sqlite", "postgres")
 def test_attempt_max_is_the_last_to_start(bench: Bench) -> None:
     """Six of six: five failures schedule a retry each, the sixth ends it."""
     six = replace(PATIENT, max_attempts=6)

@@ -51,6 +51,7 @@ def test_a_flow_that_is_too_old_hides_no_other_of_its_tenant(line: Line, want: i
 
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.parametrize("want", [1, 4])
+@pytest.mark.full_except("1")
 def test_a_flow_that_another_transaction_holds_hides_no_other_of_its_tenant(database: str, want: int) -> None:
     with closing(Desk(f"{database}?notify=off")) as desk, psycopg.connect(database) as holder:
         line = Line(desk)
@@ -62,6 +63,7 @@ def test_a_flow_that_another_transaction_holds_hides_no_other_of_its_tenant(data
 
 
 @pytest.mark.promise("claims-are-fair")
+@pytest.mark.full_except("postgres")
 def test_the_flows_of_many_tenants_take_turns(line: Line) -> None:
     two_flows_each(line, 200, of_each=4)
     served: Counter[str] = Counter()
@@ -102,6 +104,7 @@ def test_a_claim_is_filled_though_a_flow_has_more_urgent_work_by_now(line: Line)
 
 
 @pytest.mark.promise("claims-are-fair")
+@pytest.mark.full_except("sqlite")
 def test_what_nobody_else_wants_goes_round(line: Line) -> None:
     """Five tenants with a backlog, and three with a job now and then: the places that these leave go to all five."""
     rich = [f"rich{number}" for number in range(5)]
@@ -116,6 +119,7 @@ def test_what_nobody_else_wants_goes_round(line: Line) -> None:
 
 
 @pytest.mark.promise("retry-share")
+@pytest.mark.full_except("sqlite")
 def test_a_lane_that_is_asked_again_goes_on_where_it_was(line: Line) -> None:
     names = "abcdefgh"
     line.change_state([seq for name in names for seq in line.add(20, tenant=name)], lane=1)
@@ -146,6 +150,7 @@ def test_a_lane_that_is_asked_again_brings_nothing_twice(
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.parametrize("flows", [1, 3])
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.full_except("sqlite-0-1")
 def test_tenants_with_a_backlog_are_never_more_than_one_apart(line: Line, seed: int, flows: int) -> None:
     rng = random.Random(seed)
     count = (3, 17, 90, 140)[seed]
@@ -170,6 +175,7 @@ def test_tenants_with_a_backlog_are_never_more_than_one_apart(line: Line, seed: 
 
 @pytest.mark.promise("claims-are-fair")
 @pytest.mark.parametrize("seed", range(6))
+@pytest.mark.full_except("sqlite")
 def test_whatever_waits_all_that_is_due_comes_once(line: Line, seed: int) -> None:
     """Several lanes, priorities and flows, some not due, some tenants paused, two workers, claims of any size."""
     rng = random.Random(seed)

@@ -52,6 +52,7 @@ def found(app: Redrive) -> list[list[Rule]]:
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
+@pytest.mark.full_except("sqlite")
 def test_ordinary_work_is_not_suspected(app: Redrive) -> None:
     assert found(app) == []
     for number in range(30):
@@ -65,6 +66,7 @@ def test_ordinary_work_is_not_suspected(app: Redrive) -> None:
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
+@pytest.mark.full_except("sqlite")
 def test_a_destination_that_asks_to_wait_is_no_loop(where: Path | str) -> None:
     with opened(where) as desk:
         (seq,) = desk.publish("order-1", ["billing"])
@@ -76,6 +78,7 @@ def test_a_destination_that_asks_to_wait_is_no_loop(where: Path | str) -> None:
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("unique", [False, True])
+@pytest.mark.full_except("sqlite-True")
 def test_work_that_is_enqueued_anew_under_another_key_is_found(app: Redrive, unique: bool) -> None:
     for number in range(6):
         app.enqueue("pay", {"order": 42, "fails": True}, key=UNIQUE if unique else f"order-42-{time.time()}")
@@ -88,6 +91,7 @@ def test_work_that_is_enqueued_anew_under_another_key_is_found(app: Redrive, uni
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
+@pytest.mark.full_except("sqlite")
 def test_a_replay_of_a_replay_is_found(app: Redrive) -> None:
     job = app.enqueue("pay", {"fails": True}, key="a")
     app.run(until_idle=True)
@@ -102,6 +106,7 @@ def test_a_replay_of_a_replay_is_found(app: Redrive) -> None:
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
+@pytest.mark.full_except("sqlite")
 def test_an_age_that_ends_before_the_next_attempt_is_found(app: Redrive) -> None:
     short = Policy(max_attempts=5, base="1h", cap="1h", max_age="1m")
     app.enqueue("pay", {"fails": True}, key="a", policy=short)
@@ -117,6 +122,7 @@ def told(desk: Desk) -> list[tuple[Rule, str, str]]:
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
+@pytest.mark.full_except("sqlite")
 def test_retries_that_never_or_only_just_succeed_are_found(where: Path | str) -> None:
     with opened(where) as desk:
         for number in range(5):
@@ -132,6 +138,7 @@ def test_retries_that_never_or_only_just_succeed_are_found(where: Path | str) ->
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
+@pytest.mark.full_except("sqlite")
 def test_two_producers_or_schedules_of_the_same_work_are_found(where: Path | str) -> None:
     with opened(where) as desk:
         for name in ("nightly", "nightly-old"):
@@ -178,6 +185,7 @@ def test_two_producers_or_schedules_of_the_same_work_are_found(where: Path | str
 
 
 @pytest.mark.promise("doctor-on-the-ledger")
+@pytest.mark.full_except("sqlite")
 def test_work_that_no_worker_can_handle_is_found(app: Redrive) -> None:
     app.enqueue("pay", {}, key="a")
     (suspect,) = examine_ledger(app.ledger).suspects
@@ -187,6 +195,7 @@ def test_work_that_no_worker_can_handle_is_found(app: Redrive) -> None:
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
+@pytest.mark.full_except("sqlite")
 def test_a_plan_that_nobody_goes_on_with_is_found(where: Path | str) -> None:
     with opened(where) as desk:
 
@@ -224,6 +233,7 @@ def test_a_plan_that_nobody_goes_on_with_is_found(where: Path | str) -> None:
 
 @pytest.mark.promise("doctor-on-the-ledger")
 @pytest.mark.parametrize("where", LEDGERS, indirect=True)
+@pytest.mark.full_except("sqlite")
 def test_a_release_that_is_halted_and_resumed_is_no_loop(where: Path | str) -> None:
     """Nothing was attempted in between, so nothing was brought back more than once."""
     with opened(where) as desk:

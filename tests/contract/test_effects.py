@@ -50,6 +50,7 @@ class Doubts(Churn):
 
 
 @pytest.mark.promise("effect-judged")
+@pytest.mark.full
 def test_lists_filters_and_histories_agree(desk: Desk) -> None:
     """A search selects by a clause in SQL what the rule says of each delivery that it finds."""
     churn = Doubts(desk, 34)
@@ -104,6 +105,7 @@ def test_a_dead_job_says_what_it_raised_and_that_it_may_have_acted(desk: Desk) -
 
 @pytest.mark.promise("effect-judged", "replay-leaves-out")
 @pytest.mark.parametrize("release", ["0.3.0", "this"])
+@pytest.mark.full_except("sqlite")
 def test_a_replay_judges_what_was_raised_as_what_may_have_acted(
     desk: Desk, release: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -187,6 +189,7 @@ def test_the_log_names_each_dead_letter_once_it_is_durable(
 
 
 @pytest.mark.promise("effect-judged")
+@pytest.mark.full_except("sqlite")
 def test_of_what_waits_for_a_destination_those_are_counted_that_may_have_taken_effect(
     desk: Desk, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -51,6 +51,7 @@ def waits(conn: psycopg.Connection[Any]) -> None:
 
 @pytest.mark.promise("reports-lock-as-claims-do")
 @pytest.mark.parametrize("making", [blocking, reporting])
+@pytest.mark.full_except("blocking")
 def test_who_changes_several_gates_locks_them_in_the_order_in_which_claims_do(
     line: Line, database: str, making: Callable[[Line], Callable[[], Any]]
 ) -> None:

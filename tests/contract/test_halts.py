@@ -90,6 +90,7 @@ def app(desk: Desk) -> Iterator[Redrive]:
         yield made
 
 
+@pytest.mark.full_except("sqlite")
 def test_what_has_not_begun_is_dead_as_it_was_until_the_release_goes_on(desk: Desk) -> None:
     bury(desk, *(f"k{n}" for n in range(6)))
     before = Operations(desk.ledger).dead().items
@@ -128,6 +129,7 @@ def test_what_has_not_begun_is_dead_as_it_was_until_the_release_goes_on(desk: De
     sound(desk)
 
 
+@pytest.mark.full_except("sqlite")
 def test_what_a_worker_gives_back_afterwards_is_not_claimed_again(desk: Desk, stop: Stop) -> None:
     """Before anybody takes the release a step further: the first claim of a worker that starts again finds nothing."""
     bury(desk, "a", "b")
@@ -143,6 +145,7 @@ def test_what_a_worker_gives_back_afterwards_is_not_claimed_again(desk: Desk, st
     sound(desk)
 
 
+@pytest.mark.full_except("sqlite")
 def test_it_is_in_force_when_it_returns_though_workers_claim_and_give_back_all_the_while(desk: Desk) -> None:
     bury(desk, *(f"k{n}" for n in range(60)))
     view = released(desk)
@@ -170,6 +173,7 @@ def test_it_is_in_force_when_it_returns_though_workers_claim_and_give_back_all_t
 
 
 @pytest.mark.parametrize("desk", ["postgres"], indirect=True)  # on SQLite such a transaction has the ledger to itself
+@pytest.mark.full_except("halted-postgres")
 def test_a_handler_that_has_closed_its_delivery_and_not_committed_delays_no_halt(desk: Desk, stop: Stop) -> None:
     bury(desk, "a", "b", "c")
     view = released(desk)
@@ -195,6 +199,7 @@ def test_a_handler_that_has_closed_its_delivery_and_not_committed_delays_no_halt
     sound(desk)
 
 
+@pytest.mark.full_except("sqlite")
 def test_a_webhook_does_not_go_out_when_its_destination_comes_back(desk: Desk, app: Redrive, stop: Stop) -> None:
     view = released(desk)
     app.destinations.disable_gone("billing", SECOND)
@@ -209,6 +214,7 @@ def test_a_webhook_does_not_go_out_when_its_destination_comes_back(desk: Desk, a
     sound(desk)
 
 
+@pytest.mark.full_except("sqlite")
 def test_a_webhook_does_not_go_out_when_its_hold_is_over(desk: Desk, app: Redrive, stop: Stop) -> None:
     view = released(desk)
     waiting = [item.delivery or "" for item in Plans(desk.ledger).items(view.id)[0]]
@@ -224,6 +230,7 @@ def test_a_webhook_does_not_go_out_when_its_hold_is_over(desk: Desk, app: Redriv
     sound(desk)
 
 
+@pytest.mark.full_except("sqlite")
 def test_what_is_left_of_an_ended_release_is_another_plans(desk: Desk) -> None:
     bury(desk, *(f"k{n}" for n in range(4)))
     view = released(desk)
@@ -240,6 +247,7 @@ def test_what_is_left_of_an_ended_release_is_another_plans(desk: Desk) -> None:
 
 
 @pytest.mark.promise("replay-report-adds-up")
+@pytest.mark.full_except("sqlite", "postgres-halted")
 def test_what_another_plan_takes_after_a_halt_counts_there_alone(desk: Desk, stop: Stop) -> None:
     """Also where the first release learns only afterwards that a worker had given it back."""
     bury(desk, "a", "b", "c")
@@ -268,6 +276,7 @@ def test_what_was_told_to_wait_has_been_attempted(desk: Desk) -> None:
     sound(desk)
 
 
+@pytest.mark.full_except("sqlite")
 def test_resumed_it_begins_with_a_canary_at_the_new_rate(desk: Desk) -> None:
     bury(desk, *(f"k{n}" for n in range(60)))
     releases = Releases(desk.ledger)
@@ -292,6 +301,7 @@ def test_resumed_it_begins_with_a_canary_at_the_new_rate(desk: Desk) -> None:
 
 
 @pytest.mark.promise("redrive-canary")
+@pytest.mark.full_except("sqlite")
 def test_resumed_it_is_judged_by_what_goes_out_from_then_on(desk: Desk) -> None:
     """What had begun before the halt neither halts it, nor lets the others follow, nor keeps them back."""
     bury(desk, *(f"k{n}" for n in range(12)))
@@ -311,6 +321,7 @@ def test_resumed_it_is_judged_by_what_goes_out_from_then_on(desk: Desk) -> None:
     assert stepped(desk, view).progress == (12, 11, 1, 5, 1), "the fourth of the earlier ones is still under way"
 
 
+@pytest.mark.full_except("sqlite")
 def test_a_halt_that_outlasts_their_age_fails_nothing(desk: Desk) -> None:
     bury(desk, *(f"k{n}" for n in range(5)))
     view = released(desk)
@@ -327,6 +338,7 @@ def test_a_halt_that_outlasts_their_age_fails_nothing(desk: Desk) -> None:
     sound(desk)
 
 
+@pytest.mark.full_except("sqlite")
 def test_what_a_pause_outlasts_is_skipped_and_has_not_failed(desk: Desk) -> None:
     bury(desk, "a", "b")
     view = released(desk)
@@ -343,6 +355,7 @@ def test_what_a_pause_outlasts_is_skipped_and_has_not_failed(desk: Desk) -> None
     sound(desk)
 
 
+@pytest.mark.full_except("sqlite-ended")
 def test_only_what_was_attempted_counts_as_brought_back(desk: Desk, stop: Stop) -> None:
     (delivery,) = bury(desk, "a")
     plans, releases = Plans(desk.ledger), Releases(desk.ledger)
@@ -433,6 +446,7 @@ def test_what_somebody_has_halted_does_not_go_out_by_an_old_answer(desk: Desk) -
 
 
 @pytest.mark.parametrize("seed", range(2))
+@pytest.mark.full_except("sqlite-1")
 def test_no_order_of_events_lets_anything_out_of_a_release_that_is_over(desk: Desk, seed: int) -> None:
     """Whatever operators, destinations and workers do in between: what waits unattempted has a release that runs, the
     report adds up, and the ledger is sound.

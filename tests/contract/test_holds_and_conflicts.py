@@ -29,6 +29,7 @@ def held(app: Redrive) -> int:
 
 
 @pytest.mark.parametrize("first", ["disable", "enable"])
+@pytest.mark.full_except("disable")
 def test_a_switch_that_is_switched_back_meanwhile_stops(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, first: str
 ) -> None:

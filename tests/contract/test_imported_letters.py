@@ -155,6 +155,7 @@ def test_watched_messages_do_not_use_up_the_limit_on_unfinished_deliveries() -> 
     assert [may_go(progress, progress, 20, Rate.parse("10/s"), 0, watched) for watched in (0, 600)] == [0, 10]
 
 
+@pytest.mark.full_except("sqlite")
 def test_one_early_failure_among_many_watched_messages_does_not_halt(imports: Imports) -> None:
     imports.store(*map(message, range(45)))
     replay = imports.start(canary=1, rate="40/s")
@@ -172,6 +173,7 @@ def test_one_early_failure_among_many_watched_messages_does_not_halt(imports: Im
 
 @pytest.mark.parametrize("link", ["redrive-id", "task", "body"])
 @pytest.mark.promise("import-replay-cap")
+@pytest.mark.full_except("sqlite-redrive-id", "postgres-task")
 def test_a_message_that_keeps_failing_reaches_the_replay_cap(imports: Imports, link: str) -> None:
     imports.store(message(task="t", id="1") if link == "task" else message())
     for number in range(3):

@@ -86,6 +86,7 @@ def test_a_message_is_new_until_a_transaction_that_saw_it_commits(engine: sa.Eng
 
 @pytest.mark.promise("receiver-acts-once")
 @pytest.mark.parametrize("committed", [True, False])
+@pytest.mark.full_except("postgresql-True")
 def test_a_copy_that_comes_at_once_waits_for_the_first(engine: sa.Engine, committed: bool) -> None:
     inbox = Inbox()
     asking = threading.Event()
@@ -193,6 +194,7 @@ def test_ids_are_forgotten_when_their_time_is_over_and_not_before(engine: sa.Eng
 
 
 @pytest.mark.promise("receiver-forgets-in-time")
+@pytest.mark.full
 def test_the_table_does_not_grow_for_ever_though_nobody_prunes(engine: sa.Engine) -> None:
     clock = Clock()
     inbox = Inbox(keep="1h", clock=clock)
@@ -206,6 +208,7 @@ def test_the_table_does_not_grow_for_ever_though_nobody_prunes(engine: sa.Engine
 
 
 @pytest.mark.promise("receiver-forgets-in-time")
+@pytest.mark.full_except("sqlite")
 def test_pruning_reads_the_index_alone_and_waits_for_nobody(engine: sa.Engine) -> None:
     clock = Clock()
     inbox = Inbox(clock=clock)

@@ -113,6 +113,7 @@ def test_what_may_have_taken_effect_is_not_corrected_before_somebody_has_asked(d
 
 @pytest.mark.promise("dead-correct", "dead-discard")
 @pytest.mark.parametrize("first", ["release", "discard"])
+@pytest.mark.full_except("sqlite-release")
 def test_a_release_and_a_discard_at_once_leave_one_of_them(desk: Desk, first: str) -> None:
     """Whoever holds the delivery is done first; the other finds what then is, not what it saw before it waited."""
     bury(desk, "a")

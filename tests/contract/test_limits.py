@@ -499,6 +499,7 @@ def claim(ledger: Any, worker: int, want: int) -> list[Any]:
     return list(asyncio.run(ledger.claim(worker, [JOB], Wants(want), LEASE)).leases)
 
 
+@pytest.mark.full_except("sqlite")
 def test_claims_at_the_same_time_are_never_one_over(line: Line, limits: Limits) -> None:
     """Nobody ends anything within a round, so that each has exactly as many leases as there are places."""
     rng = random.Random(5)
@@ -530,6 +531,7 @@ def test_claims_at_the_same_time_are_never_one_over(line: Line, limits: Limits) 
     assert verify(line.desk.ledger).problems == ()
 
 
+@pytest.mark.full
 def test_no_lease_is_without_a_place_while_flows_run_dry_and_fill_again(line: Line, limits: Limits) -> None:
     """What comes into a flow that a claim has just seen run dry is under its gates, too."""
     desk = line.desk
@@ -588,6 +590,7 @@ def test_a_flow_that_has_run_dry_is_dealt_nothing(line: Line, limits: Limits) ->
 
 @pytest.mark.promise("limits-at-run-time")
 @pytest.mark.parametrize("most", [2, 25])
+@pytest.mark.full_except("postgres-2")
 def test_a_limit_set_while_claims_run_holds_from_when_it_returns(line: Line, limits: Limits, most: int) -> None:
     desk = line.desk
     line.add(400)
@@ -636,6 +639,7 @@ def test_a_changed_rate_begins_with_a_full_bucket_and_the_same_one_does_not(line
 
 
 @pytest.mark.promise("rate-within-its-burst")
+@pytest.mark.full_except("sqlite")
 def test_a_fleet_wide_rate_bounds_every_window_for_several_processes(line: Line, limits: Limits) -> None:
     rng = random.Random(11)
     desk = line.desk

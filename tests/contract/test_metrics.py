@@ -129,6 +129,7 @@ def test_a_registered_destination_is_called_by_its_name_and_tenant(desk: Desk) -
 
 
 @pytest.mark.promise("metrics-bounded")
+@pytest.mark.full_except("sqlite")
 def test_destinations_beyond_a_bound_are_counted_together(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(counters, "PLACES", 3)
     before: dict[tuple[str, ...], float] = {}
@@ -267,6 +268,7 @@ def test_dead_letters_are_counted_while_they_are_open(desk: Desk) -> None:
 
 
 @pytest.mark.promise("metrics-live")
+@pytest.mark.full
 def test_deaths_are_counted_whatever_becomes_of_their_dead_letters(new: Desk) -> None:
     desk = new
     for _ in range(3):
@@ -321,6 +323,7 @@ def test_the_scheduler_stands_still_at_the_first_due_time_that_is_not_decided(de
 
 
 @pytest.mark.promise("metrics-cheap")
+@pytest.mark.full_except("sqlite")
 def test_a_scrape_runs_a_few_statements_however_much_there_is(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     asked: list[str] = []
     through = desk.ledger.read_sync

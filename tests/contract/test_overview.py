@@ -34,6 +34,7 @@ def look(desk: Desk, tenant: str | None = None) -> Situation:
 
 
 @pytest.mark.promise("console-says-why")
+@pytest.mark.full_except("sqlite")
 def test_each_cause_is_said_while_it_is_the_worst(desk: Desk) -> None:
     assert look(desk).cause is Cause.EMPTY
     desk.attempt(OK, desk.enqueue("a").seq)
@@ -112,6 +113,7 @@ def test_a_history_tells_since_when_a_destination_fails(desk: Desk) -> None:
     assert (slices[1].at - slices[0].at, slices[-1].failed) == (10 * SECOND, 6), "the last minutes, every 10 s"
 
 
+@pytest.mark.full_except("sqlite")
 def test_what_a_destination_answered_is_told_though_its_newest_deliveries_wait(desk: Desk) -> None:
     for number in range(6):
         desk.attempt(BUSY, desk.enqueue(f"tried {number}").seq)
@@ -124,6 +126,7 @@ def test_what_a_destination_answered_is_told_though_its_newest_deliveries_wait(d
 
 
 @pytest.mark.promise("console-tenants")
+@pytest.mark.full_except("sqlite")
 def test_what_waits_of_a_tenant_is_counted_however_much_others_have(
     desk: Desk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -163,6 +166,7 @@ def test_what_waits_of_a_tenant_is_counted_however_much_others_have(
 
 
 @pytest.mark.promise("console-tenants")
+@pytest.mark.full_except("postgres")
 def test_a_tenants_look_counts_nothing_of_others(desk: Desk) -> None:
     desk.attempt(REFUSED, desk.enqueue("mine", tenant="acme", destination="one").seq)
     before = look(desk, "acme")

@@ -140,6 +140,7 @@ def test_a_pause_is_in_force_for_other_connections_at_once_and_charges_nothing(d
 
 
 @pytest.mark.promise("pause-in-force-at-once")
+@pytest.mark.full_except("sqlite")
 def test_nothing_starts_after_a_pause_has_returned_however_many_claim(desk: Office) -> None:
     for n in range(300):
         desk.enqueue(f"k{n}")
@@ -275,6 +276,7 @@ def test_a_credential_scope_is_paused_for_all_its_destinations(desk: Office) -> 
 
 
 @pytest.mark.promise("pause-age-fixed")
+@pytest.mark.full_except("sqlite")
 def test_ages_run_on_unless_the_pause_says_otherwise(desk: Office) -> None:
     seq = desk.enqueue("a").seq
     desk.pause(TENANT)
@@ -286,6 +288,7 @@ def test_ages_run_on_unless_the_pause_says_otherwise(desk: Office) -> None:
 
 @pytest.mark.promise("pause-age-fixed")
 @pytest.mark.parametrize("reaping", [0, 1, 7])
+@pytest.mark.full_except("sqlite")
 def test_what_waits_under_a_stopped_age_has_as_much_left_as_it_had(desk: Office, reaping: int) -> None:
     before = desk.enqueue("a").seq
     desk.pass_time(20 * MINUTE)
@@ -354,6 +357,7 @@ def test_a_pause_whose_ages_come_late_counts_to_its_end_and_no_further(desk: Off
 
 @pytest.mark.promise("pause-age-fixed")
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.full_except("sqlite-1")
 def test_an_age_is_the_time_that_no_stopping_pause_stood_over(desk: Office, seed: int) -> None:
     """At random, against a count of minutes: what dies, when, and what is left of the rest."""
     rng = random.Random(seed)
@@ -416,6 +420,7 @@ def test_until_an_ended_pause_is_given_back_nothing_of_it_expires(desk: Office) 
 
 
 @pytest.mark.parametrize("gate", [ALL, TENANT, DESTINATION, HANDLER], ids=lambda gate: gate.kind.label)
+@pytest.mark.full_except("sqlite")
 def test_what_a_dead_resumer_left_is_finished_by_any_worker(
     desk: Office, gate: Gate, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -604,6 +609,7 @@ def disable(desk: Office, destination: str, enabled: bool) -> None:
 
 @pytest.mark.promise("one-delivery-held")
 @pytest.mark.parametrize("order", ["held_then_disabled", "disabled_then_held"])
+@pytest.mark.full_except("sqlite")
 def test_a_destinations_hold_and_an_operators_do_not_undo_each_other(desk: Office, order: str) -> None:
     held = desk.webhook("e1", "d1")
     name = desk.name(held)

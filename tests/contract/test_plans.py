@@ -55,6 +55,7 @@ def probed(desk: Desk, *, ok: bool) -> None:
 
 
 @pytest.mark.promise("redrive-bounds")
+@pytest.mark.full_except("sqlite")
 def test_a_changed_destination_is_proof_until_a_test_of_it_fails(desk: Desk, app: Redrive) -> None:
     desk.attempt(REFUSED, desk.publish("a", ["billing"])[0])
     desk.change("UPDATE @destination SET settings = ?", DestinationSettings("https://example.com/").to_json())
@@ -124,6 +125,7 @@ def test_a_plan_says_whose_receiver_recognises_repeats(desk: Desk) -> None:
 
 
 @pytest.mark.promise("replay-leaves-out")
+@pytest.mark.full_except("sqlite")
 def test_who_is_at_another_url_since_recognises_nothing_of_what_went_out_before(desk: Desk, app: Redrive) -> None:
     desk.attempt(SEEN, desk.publish("a", ["billing"])[0])
     desk.attempt(UNSURE, desk.publish("b", ["billing"], policy=replace(POLICY, max_attempts=1))[0])
@@ -146,6 +148,7 @@ def test_who_is_at_another_url_since_recognises_nothing_of_what_went_out_before(
 
 
 @pytest.mark.promise("redrive-bounds")
+@pytest.mark.full_except("sqlite")
 def test_one_tenants_change_is_no_proof_for_another(desk: Desk, app: Redrive) -> None:
     """Though both call their destination the same."""
     there = DestinationSettings("https://example.com/")
@@ -162,6 +165,7 @@ def test_one_tenants_change_is_no_proof_for_another(desk: Desk, app: Redrive) ->
 
 
 @pytest.mark.promise("redrive-bounds")
+@pytest.mark.full_except("sqlite")
 def test_a_change_is_proof_though_another_destination_has_failed_since(desk: Desk, app: Redrive) -> None:
     there = DestinationSettings("https://example.com/")
     mended, failing = (app.destinations.add(name, there, tenant="acme") for name in ("mended", "failing"))

@@ -65,6 +65,7 @@ def halfway(rng: random.Random) -> str:
 
 
 @pytest.mark.promise("sql-identity")
+@pytest.mark.full
 def test_floats(sql: Sql) -> None:
     rng = random.Random(4)
     texts = [repr(some_float(rng)) for _ in range(3000)] + [halfway(rng) for _ in range(3000)]

@@ -268,6 +268,7 @@ def python_refuses(check: Callable[[object, str], object], value: str) -> bool:
         ("check_event_type", values.check_event_type),
     ],
 )
+@pytest.mark.full
 def test_names(sql: Sql, function: str, check: Callable[[object, str], object]) -> None:
     points = [*range(1, 0x3100), 0xE000, 0xFEFF, 0xFFFF, 0x10000, 0x10FFFF]
     names = [form.format(chr(point)) for point in points for form in ("{}", "a{}b", "{}b", "b{}")]

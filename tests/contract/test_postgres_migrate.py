@@ -175,6 +175,7 @@ def test_processes_that_create_one_ledger_at_once_all_succeed(database: str) -> 
 
 
 @pytest.mark.promise("postgres-migrations")
+@pytest.mark.full
 def test_a_schema_of_something_else_is_refused_unchanged(postgres: PostgresServer, database: str) -> None:
     for made in (
         "CREATE TABLE redrive.customer (name text)",
@@ -336,6 +337,7 @@ def test_a_step_edited_after_it_was_applied_is_noticed(
 
 @pytest.mark.promise("postgres-migrations", "postgres-limits")
 @pytest.mark.parametrize("table", ["ledger", "identity"])
+@pytest.mark.full_except("identity")
 def test_a_step_that_must_wait_for_a_lock_gives_up_and_says_whose_it_is(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch, table: str
 ) -> None:
@@ -549,6 +551,7 @@ def test_the_second_phase_is_refused_while_older_workers_live(
 
 @pytest.mark.promise("postgres-migrations")
 @pytest.mark.parametrize("state", ["nothing", "an empty schema", "the release before"])
+@pytest.mark.full_except("nothing")
 def test_the_printed_sql_does_what_the_command_does(
     postgres: PostgresServer, database: str, monkeypatch: pytest.MonkeyPatch, state: str
 ) -> None:

@@ -279,6 +279,7 @@ def no_scan(found: list[dict[str, Any]], name: str) -> None:
 
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.parametrize("generic", [False, True], ids=["custom", "generic"])
+@pytest.mark.full_except("grown")
 def test_rows_are_found_by_key_whatever_the_statistics(
     shape: tuple[str, psycopg.Connection[Any]], generic: bool
 ) -> None:
@@ -293,6 +294,7 @@ def test_rows_are_found_by_key_whatever_the_statistics(
 
 @pytest.mark.promise("postgres-plans")
 @pytest.mark.parametrize("generic", [False, True], ids=["custom", "generic"])
+@pytest.mark.full_except("grown")
 def test_live_work_is_found_by_its_indexes_whatever_the_statistics(
     shape: tuple[str, psycopg.Connection[Any]], generic: bool
 ) -> None:
@@ -347,6 +349,7 @@ BITMAPS = {"outstanding", "reap_ages", "reap_leases"}
 
 
 @pytest.mark.promise("postgres-plans")
+@pytest.mark.full_except("grown")
 def test_what_workers_run_needs_no_settings_where_there_is_much(shape: tuple[str, psycopg.Connection[Any]]) -> None:
     """A table of a few rows is read at once; any bigger one by its indexes, on the values given."""
     state, conn = shape
@@ -396,6 +399,7 @@ def explained(conn: psycopg.Connection[Any], make: Any) -> list[dict[str, Any]]:
 
 
 @pytest.mark.promise("postgres-plans")
+@pytest.mark.full_except("grown")
 def test_searches_start_from_their_index_whatever_the_statistics(
     shape: tuple[str, psycopg.Connection[Any]],
 ) -> None:
@@ -414,6 +418,7 @@ def test_searches_start_from_their_index_whatever_the_statistics(
 
 
 @pytest.mark.promise("postgres-plans")
+@pytest.mark.full_except("grown")
 def test_open_dead_letters_are_found_and_counted_by_their_indexes(
     shape: tuple[str, psycopg.Connection[Any]],
 ) -> None:
@@ -462,6 +467,7 @@ def ran(conn: psycopg.Connection[Any]) -> Iterator[list[dict[str, Any]]]:
 
 
 @pytest.mark.promise("postgres-plans")
+@pytest.mark.full_except("grown")
 def test_plans_inside_the_functions_hold_whatever_the_statistics(shape: tuple[str, psycopg.Connection[Any]]) -> None:
     """Of every statement that a claim, a close and an extension run, as the server ran it."""
     state, conn = shape
@@ -503,6 +509,7 @@ def test_plans_inside_the_functions_hold_whatever_the_statistics(shape: tuple[st
         assert not [node for node in plan if "Sort" in node["Node Type"]], "a claim sorts"
 
 
+@pytest.mark.full_except("grown")
 def test_what_a_ceiling_counts_is_read_from_the_indexes_of_what_waits(
     shape: tuple[str, psycopg.Connection[Any]],
 ) -> None:
@@ -520,6 +527,7 @@ def test_what_a_ceiling_counts_is_read_from_the_indexes_of_what_waits(
 
 
 @pytest.mark.promise("postgres-plans")
+@pytest.mark.full_except("grown")
 def test_an_idle_workers_look_reads_the_first_entries_of_two_indexes(
     shape: tuple[str, psycopg.Connection[Any]],
 ) -> None:

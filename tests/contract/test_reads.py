@@ -158,6 +158,7 @@ def walk(value: Any) -> Iterator[Any]:
         yield value
 
 
+@pytest.mark.full_except("sqlite")
 def test_every_record_prints_as_exact_json_without_a_payload(desk: Desk) -> None:
     churn = Churn(desk, 3)
     for _ in range(300):
@@ -507,6 +508,7 @@ def test_every_field_of_a_filter_is_tried() -> None:
     assert {name for filters, _ in FILTERS for name in filters} == {f.name for f in fields(DeliveryFilter)}
 
 
+@pytest.mark.full_except("sqlite")
 def test_a_search_shows_what_show_shows(mixed: Desk) -> None:
     for item in deliveries(mixed):
         seq = mixed.ledger.read_sync(lambda tx, i=item.id: timeline.find(tx, i))
@@ -534,6 +536,7 @@ def test_times_still_decide_where_the_clock_was_set_back(desk: Desk) -> None:
 
 @pytest.mark.promise("search-keyset")
 @pytest.mark.parametrize("limit", [1, 2, 3, 8, 9])
+@pytest.mark.full_except("sqlite")
 def test_pages_join_without_a_gap_or_a_repeat_while_rows_arrive(mixed: Desk, limit: int) -> None:
     mixed.pass_time(SECOND)
     begun = mixed.now
@@ -567,6 +570,7 @@ def test_a_cursor_that_0_3_0_gave_goes_on_where_it_stood(mixed: Desk) -> None:
 
 
 @pytest.mark.promise("search-keyset")
+@pytest.mark.full_except("sqlite")
 def test_a_cursor_that_was_tampered_with_is_refused(mixed: Desk) -> None:
     page = mixed.ledger.read_sync(lambda tx: search.search_deliveries(tx, DeliveryFilter(), limit=2))
     cursor = page.next
@@ -614,6 +618,7 @@ def plan(desk: Desk, statement: Any) -> list[str]:
         ({"dispositions": [Disposition.DEAD], "destination": "x"}, "sqlite_autoindex_dead_letter_1"),
     ],
 )
+@pytest.mark.full_except("filters2-SEARCH delivery USING INDEX delivery_by_tenant-False-sqlite")
 def test_common_searches_start_from_an_index(mixed: Desk, filters: dict[str, Any], index: str, analyzed: bool) -> None:
     if analyzed:
         with contextlib.closing(sqlite3.connect(mixed.path)) as conn:
@@ -706,6 +711,7 @@ def test_dead_letters_are_listed_and_counted_by_one_predicate(yard: Desk, filter
     assert [c.count for c in counts] == sorted((c.count for c in counts), reverse=True)
 
 
+@pytest.mark.full_except("sqlite")
 def test_dead_letters_of_a_time_are_counted_as_they_are_listed_however_far_it_reaches(desk: Desk) -> None:
     """Times decide near the ends of what is asked for, and keys alone between them."""
     for number in range(6):
@@ -719,6 +725,7 @@ def test_dead_letters_of_a_time_are_counted_as_they_are_listed_however_far_it_re
         assert sum(one.count for one in counts) == len(dead(desk, **filters)) == (until or 6) - (since or 0)
 
 
+@pytest.mark.full_except("postgres")
 def test_what_is_looked_for_a_part_at_a_time_is_the_same(yard: Desk) -> None:
     for filters, count in [({}, 6), ({"tenant": "t1"}, 4), ({"ambiguous": True}, 1), ({"event_type": "order.sent"}, 1)]:
         chosen, found, after = DeadFilter(**filters), list[DeadLetterView](), None
@@ -755,6 +762,7 @@ def test_every_field_of_a_dead_filter_is_tried() -> None:
 
 
 @pytest.mark.promise("exhausted-dead-letter")
+@pytest.mark.full_except("sqlite")
 def test_a_dead_letter_carries_its_evidence(graves: Desk) -> None:
     newest, oldest = dead(graves)[0], dead(graves)[-1]
     assert (newest.generation, newest.category, newest.attempts) == (1, "gone", 1)
@@ -792,6 +800,7 @@ def test_a_dead_letter_carries_its_evidence(graves: Desk) -> None:
 
 
 @pytest.mark.promise("search-keyset")
+@pytest.mark.full_except("sqlite")
 def test_dead_letters_page_by_key(graves: Desk) -> None:
     found: list[int] = []
     after = None
@@ -893,6 +902,7 @@ def test_work_that_no_live_worker_can_execute_is_named(desk: Desk) -> None:
     assert len(look(desk).unclaimed) == 2
 
 
+@pytest.mark.full_except("sqlite")
 def test_counts_stop_at_a_cap_and_say_so(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     for n in range(12):
         desk.publish(f"e{n}", [f"d{n % 2}"])
@@ -951,6 +961,7 @@ def test_live_work_is_counted_by_its_indexes(desk: Desk, name: str) -> None:
 
 
 @pytest.mark.promise("import-slim")
+@pytest.mark.full
 def test_sqlalchemy_is_loaded_by_searches_only() -> None:
     script = (
         "import sys\n"

@@ -63,6 +63,7 @@ def test_what_comes_back_is_the_same_delivery_under_a_small_budget_of_its_own(de
     sound(desk)
 
 
+@pytest.mark.full_except("sqlite")
 def test_what_failed_again_in_a_redrive_is_found_and_brought_back_by_itself(desk: Desk) -> None:
     first, second = bury(desk, "a", "b")
     view = released(desk, of(first, second), replace(FAST, attempts=1))
@@ -116,6 +117,7 @@ def test_what_another_redrive_has_is_looked_up_by_delivery(desk: Desk) -> None:
 
 
 @pytest.mark.promise("replay-report-adds-up")
+@pytest.mark.full_except("sqlite")
 def test_a_report_accounts_for_all_that_was_planned(desk: Desk) -> None:
     deliveries = bury(desk, *(f"k{n}" for n in range(6)))
     plans, releases = Plans(desk.ledger), Releases(desk.ledger)
@@ -194,6 +196,7 @@ def test_a_disabled_destination_is_left_out_and_new_dead_letters_show_in_the_dif
 
 
 @pytest.mark.promise("redrive-beside-others")
+@pytest.mark.full_except("sqlite")
 def test_other_tenants_work_is_neither_held_behind_a_release_nor_ended_otherwise(desk: Desk) -> None:
     bury(desk, *(f"k{n}" for n in range(30)))
     view = released(desk, Selection(DeadFilter(tenant="acme")))
@@ -210,6 +213,7 @@ def test_other_tenants_work_is_neither_held_behind_a_release_nor_ended_otherwise
 
 
 @pytest.mark.promise("replay-leaves-out")
+@pytest.mark.full_except("sqlite")
 def test_a_delivery_comes_back_only_so_often(desk: Desk) -> None:
     (delivery,) = bury(desk, "a")
     for _ in range(MAX_GENERATIONS):
@@ -274,6 +278,7 @@ def test_it_halts_itself_when_too_much_fails_again(desk: Desk) -> None:
 
 
 @pytest.mark.promise("redrive-halts-itself")
+@pytest.mark.full_except("sqlite")
 def test_one_that_halted_itself_goes_on_once_the_cause_is_mended(desk: Desk) -> None:
     bury(desk, *(f"k{n}" for n in range(6)))
     view = released(desk, pacing=replace(FAST, canary=2))
@@ -289,6 +294,7 @@ def test_one_that_halted_itself_goes_on_once_the_cause_is_mended(desk: Desk) -> 
 
 
 @pytest.mark.promise("redrive-halt-resume")
+@pytest.mark.full_except("sqlite")
 def test_what_nothing_takes_up_stays_where_a_halt_stops_it(desk: Desk) -> None:
     """Behind a pause or without a worker no more is let out than goes out in a second."""
     bury(desk, *(f"k{n}" for n in range(30)))
@@ -305,6 +311,7 @@ def test_what_nothing_takes_up_stays_where_a_halt_stops_it(desk: Desk) -> None:
     assert stepped(desk, plan).progress == (30, 4, 0, 4, 0)
 
 
+@pytest.mark.full_except("sqlite")
 def test_what_somebody_cancels_meanwhile_counts_as_skipped(desk: Desk) -> None:
     one, _ = bury(desk, "a", "b")
     view = released(desk)
@@ -318,6 +325,7 @@ def test_what_somebody_cancels_meanwhile_counts_as_skipped(desk: Desk) -> None:
 
 
 @pytest.mark.promise("replay-report-adds-up")
+@pytest.mark.full_except("sqlite")
 def test_what_was_looked_at_is_planned_and_nothing_that_has_died_since(desk: Desk) -> None:
     bury(desk, "a", "b")
     seen = Plans(desk.ledger).look(Selection())
@@ -326,6 +334,7 @@ def test_what_was_looked_at_is_planned_and_nothing_that_has_died_since(desk: Des
 
 
 @pytest.mark.promise("redrive-halt-resume")
+@pytest.mark.full_except("sqlite")
 def test_it_is_halted_resumed_slower_and_ended(desk: Desk) -> None:
     bury(desk, *(f"k{n}" for n in range(30)))
     plans, releases = Plans(desk.ledger), Releases(desk.ledger)
@@ -350,6 +359,7 @@ def test_it_is_halted_resumed_slower_and_ended(desk: Desk) -> None:
     sound(desk)
 
 
+@pytest.mark.full_except("sqlite")
 def test_a_plan_is_good_for_a_time(desk: Desk) -> None:
     bury(desk, "a", "b")
     plans, releases = Plans(desk.ledger), Releases(desk.ledger)
@@ -365,6 +375,7 @@ def test_a_plan_is_good_for_a_time(desk: Desk) -> None:
 
 
 @pytest.mark.promise("replay-report-adds-up")
+@pytest.mark.full_except("sqlite")
 def test_what_retention_has_taken_from_a_plan_is_skipped(desk: Desk) -> None:
     bury(desk, "a", "b")
     plans = Plans(desk.ledger)
@@ -379,6 +390,7 @@ def test_what_retention_has_taken_from_a_plan_is_skipped(desk: Desk) -> None:
 
 
 @pytest.mark.promise("redrive-second-person")
+@pytest.mark.full_except("sqlite")
 def test_a_large_plan_needs_a_second_person(desk: Desk) -> None:
     bury(desk, "a", "b", "c")
     plans, releases = Plans(desk.ledger, RecoveryRules(approve_over=None)), Releases(desk.ledger)
@@ -438,6 +450,7 @@ def halted(desk: Desk, now: int) -> list[Any]:
 
 
 @pytest.mark.promise("redrive-second-person")
+@pytest.mark.full_except("sqlite")
 def test_what_was_halted_is_free_for_a_new_plan_once_its_approval_has_ended(desk: Desk) -> None:
     dead, small = bury(desk, "a", "b"), bury(desk, "c")
     plans, releases = Plans(desk.ledger, RecoveryRules(approve_over=1)), Releases(desk.ledger)
@@ -461,6 +474,7 @@ def test_what_was_halted_is_free_for_a_new_plan_once_its_approval_has_ended(desk
     assert stepped(desk, again).progress.released == 2
 
 
+@pytest.mark.full_except("sqlite")
 def test_a_redrives_items_are_paged_also_where_retention_has_taken_some(desk: Desk) -> None:
     bury(desk, *"abcdefg")
     plan, plans = released(desk), Plans(desk.ledger)
@@ -485,6 +499,7 @@ def test_a_redrives_items_are_paged_also_where_retention_has_taken_some(desk: De
 
 
 @pytest.mark.promise("redrive-by-people")
+@pytest.mark.full_except("sqlite")
 def test_nothing_unattended_brings_back_twice_what_nobody_has_mended(desk: Desk) -> None:
     bury(desk, "a", "b")
     released(desk)
@@ -557,6 +572,7 @@ def test_the_database_itself_holds_what_was_approved(desk: Desk) -> None:
 
 
 @pytest.mark.promise("redrive-bounds")
+@pytest.mark.full_except("sqlite")
 def test_roles_and_tenants_have_their_bounds(desk: Desk) -> None:
     bury(desk, "a", "b")
     bury(desk, "c", tenant="zoe")
@@ -690,6 +706,7 @@ def test_workers_notice_a_release_soon_though_another_rests(desk: Desk) -> None:
 
 
 @pytest.mark.promise("redrive-survives-kill")
+@pytest.mark.full_except("sqlite")
 def test_a_killed_release_goes_on_with_nothing_lost_or_repeated(desk: Desk) -> None:
     """Killed at statements all over a step, and between two steps."""
     deliveries = bury(desk, *(f"k{n}" for n in range(40)))

@@ -51,6 +51,7 @@ def test_what_comes_back_keeps_to_pauses_and_limits(desk: Desk) -> None:
 
 @pytest.mark.promise("redrive-beside-others")
 @pytest.mark.parametrize("canary", [0, 1])
+@pytest.mark.full_except("sqlite")
 def test_one_that_somebody_holds_keeps_no_other_back(desk: Desk, canary: int) -> None:
     first, second = bury(desk, "k0", "k1")
     view = released(desk, pacing=Pacing(rate=Rate(1, SECOND), canary=canary))
@@ -85,6 +86,7 @@ def test_every_step_is_on_record_with_the_digest_of_the_plan(desk: Desk) -> None
 
 
 @pytest.mark.promise("replay-at-a-rate", "one-timeline")
+@pytest.mark.full
 def test_thousands_go_out_at_their_rate_in_every_second(desk: Desk) -> None:
     """By the ledger's own clock, on which a step takes no time."""
     many, rate = 1200, Rate(400, SECOND)
@@ -113,6 +115,7 @@ def test_thousands_go_out_at_their_rate_in_every_second(desk: Desk) -> None:
 
 
 @pytest.mark.promise("one-timeline")
+@pytest.mark.full_except("sqlite")
 def test_a_destinations_timeline_says_where_it_is_cut(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(history, "LATELY", 2)
     one, two, _ = bury(desk, "a", "b", "c")

@@ -107,6 +107,7 @@ def refusal(change: Callable[[], Any]) -> str:
 
 @pytest.mark.promise("retention-by-disposition")
 @pytest.mark.parametrize("how", ["delivered", "no_op", "dead", "cancelled"])
+@pytest.mark.full_except("sqlite")
 def test_each_disposition_goes_in_its_own_time_after_it_ended(desk: Desk, how: str) -> None:
     desk.enqueue("k", handler="later", delay_us=400 * DAY)
     desk.pass_time(3 * HOUR)
@@ -133,6 +134,7 @@ def test_what_is_kept_for_ever_never_goes(desk: Desk, how: str) -> None:
 
 
 @pytest.mark.promise("retention-spares-dead-letters")
+@pytest.mark.full_except("sqlite")
 def test_nothing_goes_while_it_is_live_or_under_an_open_dead_letter(desk: Desk) -> None:
     waiting = desk.enqueue("waiting", delay_us=900 * DAY).seq
     leased = desk.enqueue("leased", handler="leased").seq
@@ -216,6 +218,7 @@ def test_after_the_identitys_time_the_same_key_is_new_work(desk: Desk) -> None:
 
 
 @pytest.mark.promise("identity-tombstone-horizon")
+@pytest.mark.full_except("sqlite")
 def test_numbers_are_never_dealt_twice(desk: Desk) -> None:
     seqs = []
     for n in range(3):
@@ -233,6 +236,7 @@ def test_numbers_are_never_dealt_twice(desk: Desk) -> None:
 
 
 @pytest.mark.promise("retention-events")
+@pytest.mark.full_except("sqlite")
 def test_an_events_payload_goes_with_its_last_delivery(desk: Desk) -> None:
     one, other = desk.publish("e1", ["dst_1", "dst_2"])
     desk.kill([OK, REFUSED])
@@ -306,6 +310,7 @@ def test_an_event_is_not_passed_over_for_a_later_one_that_is_older(database: str
 
 @pytest.mark.promise("retention-events", "retention-by-disposition")
 @pytest.mark.parametrize("wrong", [1, 4])
+@pytest.mark.full_except("sqlite")
 def test_what_a_clock_that_was_ahead_has_dated_keeps_nothing_else(
     desk: Desk, wrong: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -391,6 +396,7 @@ def everything(desk: Desk) -> dict[str, list[Any]]:
 
 @pytest.mark.promise("retention-by-disposition", "retention-spares-dead-letters")
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.full_except("sqlite-1")
 def test_run_after_run_takes_exactly_what_is_past_its_time(
     desk: Desk, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -437,6 +443,7 @@ def test_run_after_run_takes_exactly_what_is_past_its_time(
 
 
 @pytest.mark.promise("retention-in-chunks")
+@pytest.mark.full_except("sqlite")
 def test_a_run_looks_only_where_something_is_due(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(purging, "_SPAN", 4)
     for n in range(10):
@@ -469,6 +476,7 @@ def test_a_run_looks_only_where_something_is_due(desk: Desk, monkeypatch: pytest
 
 @pytest.mark.promise("retention-in-chunks")
 @pytest.mark.parametrize("where", ["between", "within"])
+@pytest.mark.full_except("sqlite-between")
 def test_a_run_that_is_killed_leaves_a_whole_ledger_and_the_next_one_finishes(desk: Desk, where: str) -> None:
     for n in range(9):
         ended(desk, f"k{n}", "delivered")
@@ -513,6 +521,7 @@ page.purge(ledger, rules, chunk=4, between=lambda took: True if {where == "withi
 
 
 @pytest.mark.promise("retention-in-chunks")
+@pytest.mark.full_except("sqlite")
 def test_two_runs_at_once_take_each_a_part_and_nothing_twice(desk: Desk) -> None:
     for n in range(40):
         desk.publish(f"e{n}", ["dst_1", "dst_2"])
@@ -548,6 +557,7 @@ def test_two_runs_at_once_take_each_a_part_and_nothing_twice(desk: Desk) -> None
 
 
 @pytest.mark.promise("retention-in-chunks")
+@pytest.mark.full_except("sqlite")
 def test_beside_workers_and_producers_no_work_is_lost_and_the_ledger_agrees_with_itself(
     desk: Desk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -838,6 +848,7 @@ def test_a_worker_does_it_by_itself_and_stops_at_once(desk: Desk, monkeypatch: p
 
 
 @pytest.mark.promise("retention-is-a-sweep")
+@pytest.mark.full_except("postgres")
 def test_a_schedule_may_say_when_and_what_it_took_is_found_like_a_sweep(
     desk: Desk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -874,6 +885,7 @@ def test_a_schedule_may_say_when_and_what_it_took_is_found_like_a_sweep(
 
 
 @pytest.mark.promise("retention-is-a-sweep")
+@pytest.mark.full_except("sqlite")
 def test_an_application_without_retention_leaves_the_run_to_one_that_has_it(desk: Desk) -> None:
     ended(desk, "old", "delivered")
     desk.pass_time(2 * DAY)

@@ -94,6 +94,7 @@ def test_each_due_time_is_one_delivery_named_by_its_nominal_instant(desk: Office
 
 
 @pytest.mark.promise("schedule-once")
+@pytest.mark.full_except("sqlite")
 def test_any_number_of_schedulers_at_once_make_one_delivery(desk: Office) -> None:
     known = [build(f"s{n}", every="1m", handler="job", overlap="allow", catch_up="all") for n in range(3)]
     desk.tick(*known)
@@ -138,6 +139,7 @@ def test_an_edit_never_runs_the_past_and_says_so(desk: Office) -> None:
     ],
     ids=["its application", "another application", "a worker that had hardly begun"],
 )
+@pytest.mark.full_except("sqlite")
 def test_a_schedule_that_is_put_back_does_not_run_what_was_due_without_it(
     desk: Office, routes: str, life: int, before: str
 ) -> None:
@@ -159,6 +161,7 @@ def test_a_schedule_that_is_put_back_does_not_run_what_was_due_without_it(
 
 @pytest.mark.promise("schedule-edit", "schedule-pause")
 @pytest.mark.parametrize("is_back", [True, False], ids=["put back, then resumed", "resumed, then put back"])
+@pytest.mark.full_except("sqlite")
 def test_nor_does_it_after_a_pause(desk: Office, is_back: bool) -> None:
     stop = "UPDATE @worker SET stopped_at = ?, seen_at = ? WHERE worker = ?"
     known = Schedules(desk.ledger, {"report": HOURLY})
@@ -225,6 +228,7 @@ def test_o20_while_a_deploy_goes_on_the_youngest_live_worker_says_when(desk: Off
     ],
     ids=["latest", "all", "skip"],
 )
+@pytest.mark.full_except("postgres-latest", "sqlite-skip")
 def test_after_an_outage_every_due_time_has_its_row(desk: Office, options: Any, expected: dict[str, int]) -> None:
     minutely = build("report", cron="* * * * *", handler="job", **options)
     desk.tick(minutely)
@@ -291,6 +295,7 @@ def test_a_run_that_began_a_sweep_goes_on_until_the_sweep_is_done(desk: Office) 
 
 @pytest.mark.promise("schedule-overlap")
 @pytest.mark.parametrize("held", [False, True], ids=["paused", "held"])
+@pytest.mark.full_except("sqlite")
 def test_a_tenant_that_has_to_wait_keeps_back_no_sweep_of_the_others(desk: Office, held: bool) -> None:
     whole = desk.deliver
     desk.deliver = lambda *due: whole(*due)._replace(destination="notes")  # type: ignore[method-assign]
@@ -614,6 +619,7 @@ def test_what_had_come_before_a_pause_and_waited_runs_after_it(desk: Office) -> 
 
 @pytest.mark.promise("schedule-every-due-time")
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.full_except("sqlite-0", "postgres-2")
 def test_whatever_happens_every_due_time_has_one_row_and_runs_do_not_overlap(desk: Office, seed: int) -> None:
     rng = random.Random(seed)
     forms = [build("report", cron=cron, handler="job", catch_up=catch_up) for cron, catch_up in FORMS]

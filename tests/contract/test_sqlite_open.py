@@ -213,6 +213,7 @@ def as_a_user(what: str, folder: Path) -> dict[str, str | None]:
 
 @pytest.mark.promise("ledger-read-only")
 @pytest.mark.parametrize(("file_mode", "folder_mode"), [(0o444, 0o555), (0o666, 0o555), (0o444, 0o777)])
+@pytest.mark.full_except("292-365")
 def test_a_ledger_that_cannot_be_written_gives_a_clear_error_and_loses_nothing(
     plain_folder: Path, file_mode: int, folder_mode: int
 ) -> None:

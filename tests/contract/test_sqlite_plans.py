@@ -133,6 +133,7 @@ SMALL = {"clock", "ledger", "worker", "rejection", "r", "sqlite_schema"}
 
 
 @pytest.mark.promise("hot-path-plans")
+@pytest.mark.full_except("grown")
 def test_no_hot_statement_scans_a_table_or_sorts(ledger_file: Path) -> None:
     names = names_used()
     assert {"reserve_select", "reserve_update", "state_close", "reap_leases", "reap_ages"} <= names
@@ -146,6 +147,7 @@ def test_no_hot_statement_scans_a_table_or_sorts(ledger_file: Path) -> None:
             assert scan[2] == "delivery_state_leased", f"{name}: {step}"
 
 
+@pytest.mark.full_except("grown")
 def test_what_people_ask_about_limits_reads_by_indexes_what_is_bounded(ledger_file: Path) -> None:
     names = [name for name in texts("sqlite") if name.startswith(("why_", "figures_", "doctor_", "metrics_"))]
     assert len(names) >= 15
@@ -203,6 +205,7 @@ def test_what_people_ask_about_limits_reads_by_indexes_what_is_bounded(ledger_fi
         ),
     ],
 )
+@pytest.mark.full_except("grown")
 def test_the_hot_statements_walk_their_indexes(ledger_file: Path, name: str, steps: list[str]) -> None:
     found = plan(ledger_file, name)
     assert len(found) == len(steps), found
@@ -211,18 +214,21 @@ def test_the_hot_statements_walk_their_indexes(ledger_file: Path, name: str, ste
 
 
 @pytest.mark.promise("hot-path-plans")
+@pytest.mark.full_except("grown")
 def test_looking_for_something_to_reap_reads_only_what_has_run_out(ledger_file: Path) -> None:
     found = " ".join(plan(ledger_file, "reap_due"))
     assert "INDEX delivery_state_leased (leased_until<?)" in found
     assert "INDEX delivery_state_deadline (deadline_at<?)" in found
 
 
+@pytest.mark.full_except("grown")
 def test_backlog_summaries_seek_by_their_whole_key(ledger_file: Path) -> None:
     assert "(route,lane,share,flow)>(?,?,?,?)" in " ".join(plan(ledger_file, "due_flows"))
     assert "delivery_state_deadline" not in " ".join(plan(ledger_file, "envelopes"))
 
 
 @pytest.mark.promise("worker-start-is-cheap")
+@pytest.mark.full_except("grown")
 def test_what_a_start_looks_for_reads_only_what_is_held_or_a_disabled_destinations_own(ledger_file: Path) -> None:
     held = plan(ledger_file, "hold_destinations")
     tables = [step for step in held if re.match(r"(SCAN|SEARCH) (s|d|delivery_state)\b", step)]
@@ -239,6 +245,7 @@ def test_what_a_start_looks_for_reads_only_what_is_held_or_a_disabled_destinatio
 
 
 @pytest.mark.promise("worker-start-is-cheap")
+@pytest.mark.full
 def test_looking_for_held_work_costs_nothing_however_much_there_is_that_is_not_held(tmp_path: Path) -> None:
     """Counted in the virtual machine's own steps: 20,000 deliveries that are not held, then 5,000 that are."""
     path = made(tmp_path / "ledger.db", "finished")
@@ -269,6 +276,7 @@ def test_looking_for_held_work_costs_nothing_however_much_there_is_that_is_not_h
 
 
 @pytest.mark.promise("dead-uses-no-capacity", "hot-path-plans")
+@pytest.mark.full
 def test_finished_rows_weigh_nothing_on_the_hot_indexes(tmp_path: Path) -> None:
     path = made(tmp_path / "ledger.db", "finished")
     conn = connect(path)

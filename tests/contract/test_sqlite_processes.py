@@ -49,6 +49,7 @@ def test_three_processes_execute_each_of_two_thousand_deliveries_once(tmp_path: 
 
 
 @pytest.mark.promise("migrations")
+@pytest.mark.full
 def test_a_ledger_made_by_four_processes_at_once_is_made_once(tmp_path: Path) -> None:
     rounds = 12
     results = together([start("create", str(tmp_path), str(rounds)) for _ in range(4)])

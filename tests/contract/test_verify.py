@@ -68,6 +68,7 @@ only_postgres = pytest.mark.parametrize("desk", ["postgres"], indirect=True)
 
 @pytest.mark.promise("ledger-every-decision", "verify-folds", "contract-on-postgresql")
 @pytest.mark.parametrize("seed", range(4))
+@pytest.mark.full_except("sqlite-0")
 def test_whatever_happens_to_deliveries_their_fold_is_their_state(desk: Desk, seed: int) -> None:
     churn = Churn(desk, seed)
     for _ in range(400):
@@ -78,6 +79,7 @@ def test_whatever_happens_to_deliveries_their_fold_is_their_state(desk: Desk, se
 
 
 @pytest.mark.promise("verify-live", "postgres-verify")
+@pytest.mark.full_except("sqlite")
 def test_verify_raises_no_false_alarm_while_workers_work(desk: Desk) -> None:
     churn = Churn(desk, 99)
     failed: list[BaseException] = []
@@ -429,6 +431,7 @@ def test_a_damaged_page_is_reported_on_request(told: Told, tmp_path: Path) -> No
     assert rules(examine(told, path, lambda ledger: verify(ledger, quick_check=True))) == {"file"}
 
 
+@pytest.mark.full_except("sqlite")
 def test_the_report_names_deliveries_and_is_bounded(desk: Desk) -> None:
     for n in range(page.MAX_PROBLEMS + 30):
         desk.enqueue(f"k{n}")
@@ -540,6 +543,7 @@ def test_a_clock_that_ran_ahead_is_set_back_once_and_audited(desk: Desk) -> None
 
 
 @only_sqlite
+@pytest.mark.full
 def test_what_a_repaired_clock_explains_is_not_held_against_the_ledger(desk: Desk) -> None:
     churn = Churn(desk, 7)
     for _ in range(150):

@@ -371,6 +371,7 @@ def test_status_tells_the_first_of_many_closed_gates_and_how_many_there_are(desk
 # --- many deliveries ---------------------------------------------------------------------------------
 
 
+@pytest.mark.full_except("sqlite")
 def test_a_target_is_told_with_counts_and_its_oldest_deliverys_cause(desk: Desk) -> None:
     for n in range(3):
         desk.enqueue(f"k{n}")
@@ -615,6 +616,7 @@ def arrive(desk: Desk, minutes: int, each: int, **more: Any) -> None:
     desk.change("UPDATE @worker SET slots = 1, seen_at = ?", desk.now)
 
 
+@pytest.mark.full_except("sqlite")
 def test_the_ceiling_is_slots_over_the_time_of_an_attempt_or_the_tightest_rate(desk: Desk) -> None:
     arrive(desk, 5, 12)
     found = load(desk)

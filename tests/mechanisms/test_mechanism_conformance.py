@@ -14,6 +14,7 @@ from redrive.domain.gates import Gate, GateKind
 pytestmark = pytest.mark.promise("contract-on-brokers")
 
 
+@pytest.mark.full_except("postgres")
 def test_budgets_delays_limits_and_pauses_hold(fleet: Fleet) -> None:
     app, paused = fleet.producer, Gate(GateKind.TENANT, "paused")
     app.limits.set(Gate(GateKind.DESTINATION, "narrow"), concurrency=2)
@@ -38,6 +39,7 @@ def test_budgets_delays_limits_and_pauses_hold(fleet: Fleet) -> None:
     assert rows(app, "SELECT count(*) FROM @dead_letter") == [(1,)]
 
 
+@pytest.mark.full_except("sqlite-redis")
 def test_a_backlog_occupies_every_worker(fleet: Fleet) -> None:
     with fleet.running(), fleet.running(), fleet.running():
         fleet.enqueue("blocking", 14)
@@ -47,6 +49,7 @@ def test_a_backlog_occupies_every_worker(fleet: Fleet) -> None:
     assert len(fleet.attempts) == 14
 
 
+@pytest.mark.full_except("sqlite-redis")
 def test_a_burst_serves_tenants_fairly_and_reports_the_next_due_time(fleet: Fleet) -> None:
     fleet.enqueue("large", 30, tenant="large")
     fleet.enqueue("small", tenant="small")

@@ -51,12 +51,14 @@ def test_an_invalid_url_is_refused_without_being_quoted(value: str) -> None:
 
 @pytest.mark.usefixtures("ledger")
 @pytest.mark.parametrize("mechanism", BROKERS, indirect=True)
+@pytest.mark.full_except("redis")
 def test_check_reaches_the_queue(mechanism: str) -> None:
     assert finding(mechanism.replace("redis:", "valkey:"))["state"] == "ok"
 
 
 @pytest.mark.usefixtures("ledger")
 @pytest.mark.parametrize("kind", ["redis", "rabbitmq"])
+@pytest.mark.full_except("rabbitmq")
 def test_check_reports_problems_without_the_password(kind: str, request: pytest.FixtureRequest) -> None:
     scheme, _, rest = request.getfixturevalue(f"{kind}_url").partition("://")
     refused = f"{scheme}://nobody:hunter2@{rest.rpartition('@')[2]}"

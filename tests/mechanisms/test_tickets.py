@@ -72,6 +72,7 @@ def test_messages_of_another_application_are_left_in_the_queue(mechanism: str) -
 
 @on_sqlite
 @on_brokers
+@pytest.mark.full_except("redis-sqlite")
 def test_a_dedicated_relay_asks_for_workers_and_a_burst_clears_the_queue(fleet: Fleet) -> None:
     fleet.enqueue("plain", 10)
     with fleet.running(as_relay=True):
@@ -86,6 +87,7 @@ def test_a_dedicated_relay_asks_for_workers_and_a_burst_clears_the_queue(fleet: 
 
 
 @on_redis
+@pytest.mark.full_except("postgres-redis")
 def test_a_dedicated_relay_runs_schedules(fleet: Fleet) -> None:
     app = fleet.app(schedules={"hourly": {"every": "1h", "handler": "job"}})
     with fleet.running(app, as_relay=True):
@@ -97,6 +99,7 @@ def test_a_dedicated_relay_runs_schedules(fleet: Fleet) -> None:
 
 @on_sqlite
 @on_brokers
+@pytest.mark.full_except("redis-sqlite")
 def test_a_stopping_relay_hands_over(fleet: Fleet) -> None:
     with contextlib.ExitStack() as first:
         first.enter_context(fleet.running())
@@ -110,6 +113,7 @@ def test_a_stopping_relay_hands_over(fleet: Fleet) -> None:
 
 
 @on_redis
+@pytest.mark.full_except("sqlite-redis")
 def test_a_handover_skips_no_scheduled_run(fleet: Fleet) -> None:
     """Workers that define a schedule but leave it to the relay are no evidence that it was removed."""
     now = [(time.time_ns() // 1000 // HOUR + 1) * HOUR - 5_000_000]
@@ -141,6 +145,7 @@ def test_a_handover_skips_no_scheduled_run(fleet: Fleet) -> None:
 
 @on_postgres
 @on_redis
+@pytest.mark.full
 def test_an_idle_worker_closes_its_connections_and_reopens_them(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ticket_worker, "IDLE_S", 0.3)
     sessions = "SELECT pid FROM pg_stat_activity WHERE application_name = 'standby' AND datname = current_database()"
@@ -157,6 +162,7 @@ def test_an_idle_worker_closes_its_connections_and_reopens_them(fleet: Fleet, mo
 
 
 @without_broker
+@pytest.mark.full_except("sqlite-database")
 def test_workers_poll_during_a_broker_outage(fleet: Fleet, caplog: pytest.LogCaptureFixture) -> None:
     with RedisServer() as server:
         fleet.mechanism = server.url
@@ -184,6 +190,7 @@ def test_the_relay_claims_when_its_tickets_vanish(fleet: Fleet, monkeypatch: pyt
 
 
 @without_broker
+@pytest.mark.full
 def test_switching_mechanisms_with_work_in_flight(fleet: Fleet, request: pytest.FixtureRequest) -> None:
     brokers = [new_queue(kind, request.getfixturevalue(f"{kind}_url")) for kind in BROKERS]
     with contextlib.ExitStack() as workers:
@@ -248,6 +255,7 @@ def test_the_relay_announces_outgoing_queue_messages(fleet: Fleet, redis_url: st
 
 
 @on_redis
+@pytest.mark.full_except("sqlite-redis")
 def test_a_worker_follows_a_rate_limit_without_tickets(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(relay_role, "take_turn", lambda ledger, name, every_s: False)
     fleet.producer.limits.set(Gate(GateKind.DESTINATION, "slow"), rate="10/s", burst=1)

@@ -163,6 +163,7 @@ def assert_paced(fleet: Fleet, starts: list[int]) -> None:
 
 
 @pytest.mark.promise("permits-before-reservation", "rate-within-its-burst")
+@pytest.mark.full_except("sqlite-1")
 def test_partitions_with_a_refused_tenth(fleet: Fleet) -> None:
     """A tenth is told to come back at times of its own, some while the others wait still, some long after."""
     told = range(0, PARTITIONS, PARTITIONS // REFUSED)
@@ -202,6 +203,7 @@ def test_partitions_with_a_refused_tenth(fleet: Fleet) -> None:
 
 
 @pytest.mark.promise("block-on-retry-after")
+@pytest.mark.full
 def test_blocked_as_a_whole(fleet: Fleet) -> None:
     """One answer closes the dependency to everybody; nobody is charged, and what comes then is paced."""
     count = 60
@@ -245,6 +247,7 @@ def test_blocked_as_a_whole(fleet: Fleet) -> None:
     assert min(gaps(woke)) > 0
 
 
+@pytest.mark.full
 def test_a_run_is_a_function_of_its_seed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """What fails here fails again."""
 

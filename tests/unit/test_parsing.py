@@ -22,6 +22,7 @@ def spoilt(draw: st.DrawFn, samples: list[bytes]) -> bytes:
 
 @pytest.mark.promise("parsers-answer-or-say-why")
 @pytest.mark.parametrize("name", sorted(TARGETS))
+@pytest.mark.full_except("delivery-id")
 def test_no_input_breaks_a_parser(name: str) -> None:
     for sample in SAMPLES[name]:
         try_one(name, sample)

@@ -57,6 +57,7 @@ def test_an_error_names_the_queue_and_option_but_no_credential(table: dict[str, 
     ("table", "package", "extra"),
     [(RABBIT, "pika", "rabbitmq"), (STREAM, "redis", "redis"), (BULLMQ, "bullmq", "bullmq"), (SQS, "boto3", "sqs")],
 )
+@pytest.mark.full_except("table0-pika-rabbitmq")
 def test_only_workers_need_the_extra(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, table: dict[str, Any], package: str, extra: str
 ) -> None:

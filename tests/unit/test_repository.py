@@ -192,6 +192,7 @@ def test_imports_point_down_and_the_domain_is_pure() -> None:
 
 
 @pytest.mark.promise("imports-point-down", "tooling-can-fail")
+@pytest.mark.full
 def test_an_import_that_breaks_a_contract_is_noticed(tmp_path: Path) -> None:
     contracts = (ROOT / "pyproject.toml").read_text(encoding="utf-8")
     write(tmp_path, "pyproject.toml", contracts)
@@ -228,6 +229,7 @@ def test_import_redrive_is_slim() -> None:
 
 @pytest.mark.promise("import-slim", "tooling-can-fail")
 @pytest.mark.parametrize("module", ["rich", "sqlalchemy", "http.client", "sqlite3"])
+@pytest.mark.full_except("http.client")
 def test_a_heavy_import_is_noticed(tmp_path: Path, module: str) -> None:
     write(tmp_path, "redrive/__init__.py", f"import {module}\nclass Redrive: ...\n")
     environ = {**os.environ, "PYTHONPATH": str(tmp_path)}
@@ -383,6 +385,7 @@ def test_a_mutant_that_does_not_fit_is_refused(tmp_path: Path, mutants: str, sai
     assert said in output
 
 
+@pytest.mark.full
 def test_mutants_are_killed_survive_or_break(tmp_path: Path) -> None:
     tree = small_tree(
         tmp_path,
@@ -402,6 +405,7 @@ def test_mutants_are_killed_survive_or_break(tmp_path: Path) -> None:
     assert run("run_mutants.py", "--root", tree, "no-such")[0] == 1
 
 
+@pytest.mark.full
 def test_only_the_named_mutants_run_and_a_hanging_one_is_killed_by_time(tmp_path: Path) -> None:
     hangs = mutant(name="hangs", find="return", replace="while True: pass\\n    return")
     tree = small_tree(tmp_path, mutants=mutant() + hangs)
@@ -411,6 +415,7 @@ def test_only_the_named_mutants_run_and_a_hanging_one_is_killed_by_time(tmp_path
     assert "1 of 1 killed" in output
 
 
+@pytest.mark.full
 def test_a_test_that_is_red_anyway_kills_nothing(tmp_path: Path) -> None:
     tree = small_tree(tmp_path, mutants=mutant())
     write(tree, "tests/unit/test_x.py", TESTS.replace("== 3", "== 4"))

@@ -8,6 +8,7 @@ from tests.acceptance.crash.rig import KILLED
 
 
 @pytest.mark.promise("close-in-transaction", "postgres-close-in")
+@pytest.mark.full_except("sqlite")
 def test_killed_between_effect_and_outcome_neither_is_committed(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"ledgered": 1})
     rig.produce()
@@ -28,6 +29,7 @@ def test_killed_between_effect_and_outcome_neither_is_committed(make_rig: MakeRi
 
 
 @pytest.mark.promise("close-in-transaction", "contract-on-postgresql")
+@pytest.mark.full
 def test_killed_right_after_the_commit_both_are_there_and_nothing_is_repeated(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"ledgered": 1}, die_after_commit=True)
     rig.produce()
@@ -45,6 +47,7 @@ def test_killed_right_after_the_commit_both_are_there_and_nothing_is_repeated(ma
 
 @pytest.mark.promise("close-in-transaction", "verify-after-kill")
 @pytest.mark.parametrize("place", POSTGRES_IN_FULL, indirect=True)
+@pytest.mark.full
 def test_killed_again_and_again_the_effect_is_there_once(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"ledgered": 5}, slots=5, threads=5)
     rig.produce()

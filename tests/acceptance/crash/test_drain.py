@@ -27,6 +27,7 @@ def _in(rig: Rig, disposition: str) -> list[dict[str, object]]:
 
 
 @pytest.mark.promise("worker-drain")
+@pytest.mark.full_except("postgres")
 def test_sigterm_finishes_what_runs_and_returns_the_rest_uncharged(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"blocking": JOBS}, threads=THREADS, slots=JOBS, drain=10.0)
     worker = _draining(rig)
@@ -48,6 +49,7 @@ def test_sigterm_finishes_what_runs_and_returns_the_rest_uncharged(make_rig: Mak
 
 @pytest.mark.promise("worker-second-signal", "verify-after-kill")
 @pytest.mark.parametrize("place", POSTGRES_IN_FULL, indirect=True)
+@pytest.mark.full
 def test_a_second_signal_stops_at_once(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"blocking": JOBS}, threads=THREADS, slots=JOBS, drain=60.0)
     worker = _draining(rig)
@@ -67,6 +69,7 @@ def test_a_second_signal_stops_at_once(make_rig: MakeRig) -> None:
 
 @pytest.mark.promise("worker-drain")
 @pytest.mark.parametrize("place", POSTGRES_IN_FULL, indirect=True)
+@pytest.mark.full
 def test_what_outlives_the_drain_is_left_to_expire(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"blocking": JOBS}, threads=THREADS, slots=JOBS, drain=0.2)
     worker = _draining(rig)

@@ -89,6 +89,7 @@ def test_every_failpoint_has_its_place_and_its_expectation() -> None:
     "postgres-chaos",
 )
 @pytest.mark.parametrize(("name", "kind"), RUNS)
+@pytest.mark.full_except("sqlite")
 def test_killed_once_everything_is_delivered_and_every_log_agrees(stories: Stories, name: str, kind: str) -> None:
     story = _story(stories, name, kind)  # raises what the run raised: it asserts the kill, the checker and verify
     standing = story.at_kill
@@ -107,6 +108,7 @@ def test_killed_once_everything_is_delivered_and_every_log_agrees(stories: Stori
 
 
 @pytest.mark.promise("crash-atlas")
+@pytest.mark.full
 def test_the_crash_atlas_tells_what_these_runs_showed(told: Callable[[str], Stories]) -> None:
     on_sqlite, on_postgres = ({run: _story(told(ledger), *run) for run in RUNS} for ledger in ("sqlite", "postgres"))
     written = PAGE.read_text(encoding="utf-8")
@@ -117,6 +119,7 @@ def test_the_crash_atlas_tells_what_these_runs_showed(told: Callable[[str], Stor
 @pytest.mark.promise("crash-atlas")
 @pytest.mark.parametrize("place", POSTGRES_IN_FULL, indirect=True)
 @pytest.mark.parametrize("action", ["exit", "stop"])
+@pytest.mark.full
 def test_other_ways_to_die(make_rig: MakeRig, action: str) -> None:
     rig = make_rig()
     rig.produce()

@@ -16,6 +16,7 @@ DEATHS = [("kill", KILLED), ("exit", 3), ("segv", -signal.SIGSEGV)]
     "budget-survives-process-death", "budget-poison-handler", "verify-after-kill", "contract-on-postgresql"
 )
 @pytest.mark.parametrize(("place", "how", "status"), everywhere(DEATHS, DEATHS[:1]), indirect=["place"])
+@pytest.mark.full_except("sqlite-exit-3")
 def test_a_poison_job_is_quarantined_after_exactly_its_budget(make_rig: MakeRig, how: str, status: int) -> None:
     rig = make_rig(
         events={"ok": 3}, jobs={"plain": 3, "sync": 2, "ledgered": 1, "poison": 1}, max_attempts=BUDGET, poison=how
@@ -41,6 +42,7 @@ def test_a_poison_job_is_quarantined_after_exactly_its_budget(make_rig: MakeRig,
 
 @pytest.mark.promise("dead-uses-no-capacity")
 @pytest.mark.parametrize("place", POSTGRES_IN_FULL, indirect=True)
+@pytest.mark.full
 def test_quarantine_costs_no_worker_anything(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"poison": 1}, max_attempts=1, poison="exit")
     rig.produce()

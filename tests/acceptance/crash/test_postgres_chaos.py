@@ -111,6 +111,7 @@ def test_crash_restarts(server: PostgresServer, make_rig: MakeRig) -> None:
 
 
 @pytest.mark.promise("postgres-reconnects")
+@pytest.mark.full
 def test_read_only_for_a_while_and_back(server: PostgresServer, make_rig: MakeRig) -> None:
     rig = make(make_rig)
     with load(rig, serving(rig)):
@@ -126,6 +127,7 @@ def test_read_only_for_a_while_and_back(server: PostgresServer, make_rig: MakeRi
 
 
 @pytest.mark.promise("postgres-reconnects")
+@pytest.mark.full
 def test_no_connection_to_spare_for_a_while(server: PostgresServer, make_rig: MakeRig) -> None:
     rig = make(make_rig)
     with load(rig, serving(rig)):
@@ -145,6 +147,7 @@ def test_no_connection_to_spare_for_a_while(server: PostgresServer, make_rig: Ma
 
 
 @pytest.mark.promise("postgres-reconnects")
+@pytest.mark.full
 def test_sessions_are_ended_again_and_again(server: PostgresServer, make_rig: MakeRig) -> None:
     rig = make(make_rig)
     with load(rig, serving(rig)):
@@ -158,6 +161,7 @@ def test_sessions_are_ended_again_and_again(server: PostgresServer, make_rig: Ma
 
 
 @pytest.mark.promise("postgres-notify-hint")
+@pytest.mark.full
 def test_the_listening_connection_is_lost_and_comes_back(server: PostgresServer, make_rig: MakeRig) -> None:
     """Polling is a minute away, so that the hint, or the look that stands in for it, is what finds the work."""
     rig = make_rig(events={"ok": 3}, jobs={}, poll=60.0, first_byte=4.0, lease=10.0)
@@ -206,6 +210,7 @@ def test_a_partition_longer_than_the_lease(server: PostgresServer, make_rig: Mak
 
 
 @pytest.mark.promise("postgres-ambiguous-commit", "postgres-chaos")
+@pytest.mark.full
 def test_replies_are_lost_at_every_statement(server: PostgresServer, make_rig: MakeRig) -> None:
     """With leases that nothing outlasts: what was reserved is found again, not left to expire."""
     rig = make(make_rig, lease=60.0)
@@ -252,6 +257,7 @@ def test_partitions_again_and_again(server: PostgresServer, make_rig: MakeRig) -
 
 
 @pytest.mark.promise("postgres-clock", "postgres-chaos")
+@pytest.mark.full
 def test_wrong_clocks_on_workers_change_nothing(make_rig: MakeRig) -> None:
     rig = make(make_rig)
     begun = time.time_ns() // 1000
@@ -300,6 +306,7 @@ def pooled(pooler: PgBouncer, url: str) -> str:
 
 
 @pytest.mark.promise("postgres-pooler")
+@pytest.mark.full
 def test_through_a_transaction_pooler_with_kills(
     server: PostgresServer, pooler: PgBouncer, place: Callable[[], str], make_rig: MakeRig
 ) -> None:

@@ -112,6 +112,7 @@ def test_a_connection_that_answers_twice_is_lost(postgres: PostgresServer) -> No
 
 
 @pytest.mark.promise("postgres-chaos")
+@pytest.mark.full
 def test_the_checker_turns_red_on_a_servers_ledger_too(cut: Cut) -> None:
     """Closed as delivered with no effect in any log; and what nobody has worked on is not at its end."""
     worker = cut.register()
@@ -123,6 +124,7 @@ def test_the_checker_turns_red_on_a_servers_ledger_too(cut: Cut) -> None:
 
 @pytest.mark.promise("postgres-ambiguous-commit")
 @both
+@pytest.mark.full_except("before")
 def test_reserving(cut: Cut, when: When) -> None:
     """What was reserved without the worker's knowing is handed to it by re-reading: charged once, under one fence."""
     worker = cut.register()
@@ -136,6 +138,7 @@ def test_reserving(cut: Cut, when: When) -> None:
 
 
 @pytest.mark.promise("postgres-ambiguous-commit")
+@pytest.mark.full
 def test_reserving_when_the_repeat_is_cut_too(cut: Cut) -> None:
     worker = cut.register()
     fault = cut.at("after", "reserve_2", times=2)
@@ -148,6 +151,7 @@ def test_reserving_when_the_repeat_is_cut_too(cut: Cut) -> None:
 
 
 @pytest.mark.promise("postgres-ambiguous-commit")
+@pytest.mark.full
 def test_another_worker_is_not_given_what_the_first_one_lost_sight_of(cut: Cut) -> None:
     first, second = cut.register(), cut.register("wrk_other")
     cut.at("after", "reserve_2", times=2)
@@ -158,6 +162,7 @@ def test_another_worker_is_not_given_what_the_first_one_lost_sight_of(cut: Cut) 
 
 
 @pytest.mark.promise("postgres-ambiguous-commit")
+@pytest.mark.full
 def test_a_claim_that_the_server_is_still_at_is_waited_for(cut: Cut) -> None:
     """Cut off while it waits for a lock, it commits leases later: they are this worker's, and not charged as lost."""
     cut.app.limits.set(Gate(GateKind.ALL, ""), concurrency=100)
@@ -177,6 +182,7 @@ def test_a_claim_that_the_server_is_still_at_is_waited_for(cut: Cut) -> None:
 @pytest.mark.promise("postgres-ambiguous-commit")
 @both
 @pytest.mark.parametrize(("outcome", "statement"), [(DELIVERED, "close_1"), (RETRYABLE, "COMMIT")])
+@pytest.mark.full_except("outcome0-close_1-before")
 def test_closing(cut: Cut, when: When, outcome: Outcome, statement: str) -> None:
     """The repeat is told that it was done, and there is one attempt row."""
     worker = cut.register()
@@ -193,6 +199,7 @@ def test_closing(cut: Cut, when: When, outcome: Outcome, statement: str) -> None
 
 @pytest.mark.promise("postgres-ambiguous-commit")
 @both
+@pytest.mark.full
 def test_extending(cut: Cut, when: When) -> None:
     worker = cut.register()
     leases = cut.reserve(worker)
@@ -206,6 +213,7 @@ def test_extending(cut: Cut, when: When) -> None:
 
 @pytest.mark.promise("postgres-ambiguous-commit")
 @both
+@pytest.mark.full
 def test_reaping(cut: Cut, when: When) -> None:
     worker = cut.register()
     leases = cut.reserve(worker, 1)
@@ -220,6 +228,7 @@ def test_reaping(cut: Cut, when: When) -> None:
 
 @pytest.mark.promise("worker-registry", "postgres-ambiguous-commit")
 @both
+@pytest.mark.full
 def test_registering_a_worker(cut: Cut, when: When) -> None:
     fault = cut.at(when, "COMMIT")
     number = cut.register()
@@ -229,6 +238,7 @@ def test_registering_a_worker(cut: Cut, when: When) -> None:
 
 @pytest.mark.promise("postgres-ambiguous-commit")
 @both
+@pytest.mark.full
 def test_an_operators_decision(cut: Cut, when: When) -> None:
     """Each of its transactions: the decision and its audit entry, then the holds."""
     assert cut.app.ledger
@@ -243,6 +253,7 @@ def test_an_operators_decision(cut: Cut, when: When) -> None:
 
 @pytest.mark.promise("postgres-ambiguous-commit")
 @both
+@pytest.mark.full
 def test_adding_a_destination(cut: Cut, when: When) -> None:
     assert cut.app.ledger
     fault = cut.at(when, "COMMIT")
@@ -256,6 +267,7 @@ def test_adding_a_destination(cut: Cut, when: When) -> None:
 
 @pytest.mark.promise("postgres-enqueue-lost-answer")
 @both
+@pytest.mark.full_except("after")
 def test_enqueueing(cut: Cut, when: When) -> None:
     fault = cut.at(when, "accept_2")
     job = cut.app.enqueue("plain", {"n": 1}, key="mine")
@@ -267,6 +279,7 @@ def test_enqueueing(cut: Cut, when: When) -> None:
 
 
 @pytest.mark.promise("api-errors")
+@pytest.mark.full
 def test_a_job_without_a_key_whose_answer_was_lost_is_not_to_be_sent_again(
     cut: Cut, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -282,6 +295,7 @@ def test_a_job_without_a_key_whose_answer_was_lost_is_not_to_be_sent_again(
 
 
 @pytest.mark.promise("api-errors", "client-as-library")
+@pytest.mark.full
 def test_a_client_is_told_to_look_before_it_begins_a_second_sweep(
     cut: Cut, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -303,6 +317,7 @@ def test_a_client_is_told_to_look_before_it_begins_a_second_sweep(
 
 @pytest.mark.promise("postgres-enqueue-lost-answer")
 @both
+@pytest.mark.full_except("before")
 def test_publishing(cut: Cut, when: When) -> None:
     fault = cut.at(when, "publish_2")
     publication = cut.app.publish("ok.happened", {"n": 1}, event_id="mine")

@@ -41,6 +41,7 @@ def _evidence(rig: Rig) -> list[tuple[str, int]]:
 
 @pytest.mark.promise("stopped-worker-sends-nothing", "postgres-chaos")
 @pytest.mark.parametrize(("place", "failpoint"), everywhere(BEFORE, BEFORE[-1:]), indirect=["place"])
+@pytest.mark.full
 def test_stopped_before_the_write_it_sends_nothing_with_the_old_fence(make_rig: MakeRig, failpoint: str) -> None:
     rig, worker = _stopped(make_rig, failpoint, events={"ok": 1}, jobs={})
     _overtake(rig, worker)
@@ -52,6 +53,7 @@ def test_stopped_before_the_write_it_sends_nothing_with_the_old_fence(make_rig: 
 
 @pytest.mark.promise("duplicates-bounded", "late-old-fence", "contract-on-postgresql")
 @pytest.mark.parametrize(("place", "failpoint"), everywhere(AFTER, AFTER[:1]), indirect=["place"])
+@pytest.mark.full_except("sqlite-send.after")
 def test_stopped_after_the_write_its_late_success_is_kept_as_evidence(make_rig: MakeRig, failpoint: str) -> None:
     rig, worker = _stopped(make_rig, failpoint, events={"ok": 1}, jobs={})
     _overtake(rig, worker)
@@ -65,6 +67,7 @@ def test_stopped_after_the_write_its_late_success_is_kept_as_evidence(make_rig: 
 
 @pytest.mark.promise("stopped-worker-sends-nothing")
 @pytest.mark.parametrize("place", POSTGRES_IN_FULL, indirect=True)
+@pytest.mark.full
 def test_a_job_that_was_not_called_yet_is_not_called_with_the_old_fence(make_rig: MakeRig) -> None:
     rig, worker = _stopped(make_rig, "execute.before", events={}, jobs={"sync": 1})
     _overtake(rig, worker)
@@ -74,6 +77,7 @@ def test_a_job_that_was_not_called_yet_is_not_called_with_the_old_fence(make_rig
 
 @pytest.mark.promise("stopped-worker-sends-nothing")
 @pytest.mark.parametrize("place", POSTGRES_IN_FULL, indirect=True)
+@pytest.mark.full
 def test_a_job_that_waits_for_a_thread_is_not_called_with_the_old_fence(make_rig: MakeRig) -> None:
     rig = make_rig(events={}, jobs={"blocking": 2}, threads=1)
     rig.produce()
@@ -97,6 +101,7 @@ def test_a_job_that_waits_for_a_thread_is_not_called_with_the_old_fence(make_rig
 
 @pytest.mark.promise("late-old-fence")
 @pytest.mark.parametrize("place", POSTGRES_IN_FULL, indirect=True)
+@pytest.mark.full
 def test_a_job_stopped_in_its_handler_reports_late(make_rig: MakeRig) -> None:
     rig, worker = _stopped(make_rig, events={}, jobs={"stopping": 1})
     _overtake(rig, worker)
@@ -106,6 +111,7 @@ def test_a_job_stopped_in_its_handler_reports_late(make_rig: MakeRig) -> None:
 
 
 @pytest.mark.promise("late-delivered-waiting")
+@pytest.mark.full_except("sqlite")
 def test_a_success_that_is_late_but_not_yet_retried_buys_no_second_effect(make_rig: MakeRig) -> None:
     """Stopped past its lease with nobody to reap it: it closes its own attempt, and nothing is sent again."""
     rig, worker = _stopped(make_rig, "send.after", events={"ok": 1}, jobs={})

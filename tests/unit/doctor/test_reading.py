@@ -175,6 +175,7 @@ def test_what_is_no_entry_is_told() -> None:
 
 
 @pytest.mark.promise("doctor-reads-what-people-save")
+@pytest.mark.full
 def test_more_entries_than_can_be_examined_are_refused_before_any_is_looked_at() -> None:
     row = f"{AT},job-1,vanished\n"
     with pytest.raises(InvalidInput, match="more than 500,000 entries"):

@@ -100,6 +100,7 @@ def saved(lines: Iterator[Line]) -> bytes:
 @pytest.mark.promise("doctor-no-false-alarm", "doctor-knows-queues")
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("queue", sorted(WRITERS))
+@pytest.mark.full_except("bullmq-1")
 def test_nothing_is_suspected_in_ordinary_work(queue: str, seed: int) -> None:
     suspects = examine(Reader().entries(saved(ordinary(WRITERS[queue], seed)))).suspects
     assert [suspect.findings for suspect in suspects] == []
@@ -107,6 +108,7 @@ def test_nothing_is_suspected_in_ordinary_work(queue: str, seed: int) -> None:
 
 @pytest.mark.promise("doctor-finds-loops", "doctor-knows-queues")
 @pytest.mark.parametrize("queue", sorted(WRITERS))
+@pytest.mark.full_except("sidekiq")
 def test_a_job_that_is_enqueued_anew_whenever_it_fails_is_found(queue: str) -> None:
     write = WRITERS[queue]
     data = saved(ordinary(write, 1)) + saved(looping(write))

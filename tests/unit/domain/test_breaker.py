@@ -139,6 +139,7 @@ def test_it_opens_once_everybody_has_had_the_time_to_report() -> None:
 
 @pytest.mark.promise("breaker-opens-at-its-share")
 @given(st.integers(0, 2000), st.integers(0, 2000), st.sampled_from((0.1, 0.5, 0.8, 1.0)), st.integers(1, 500))
+@pytest.mark.full
 def test_one_more_failure_never_keeps_it_closed(succeeded: int, failed: int, share: float, volume: int) -> None:
     rules = BreakerRules(share=share, volume=volume)
     if opened(Window(succeeded, failed), rules) is not None:

@@ -281,6 +281,7 @@ def test_unique_says_what_it_is() -> None:
 @pytest.mark.promise("identity-printed")
 @settings(deadline=None)
 @given(st.binary(min_size=16, max_size=16), st.data())
+@pytest.mark.full
 def test_text_round_trip_in_either_case_and_with_look_alikes(raw: bytes, data: st.DataObject) -> None:
     text = identity.to_text("dlv", raw)
     assert text == "dlv_" + reference_base32(raw)

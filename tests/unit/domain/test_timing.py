@@ -97,6 +97,7 @@ def changes(name: str) -> list[int]:
 
 @pytest.mark.promise("schedule-clock-changes")
 @pytest.mark.parametrize("name", ZONES)
+@pytest.mark.full_except("America/New_York")
 def test_due_times_agree_with_a_scan_of_the_minutes_around_each_change_of_the_clocks(name: str) -> None:
     found = changes(name)
     assert len(found) == {"UTC": 0, "Pacific/Apia": 8}.get(name, 10)

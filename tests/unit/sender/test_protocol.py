@@ -570,6 +570,7 @@ PIECES = [
 @pytest.mark.promise("http-parser")
 @settings(max_examples=300, deadline=None)
 @given(st.lists(st.sampled_from(PIECES) | st.binary(max_size=8), max_size=12), st.booleans())
+@pytest.mark.full
 def test_anything_at_all_ends_in_one_observation(pieces, start_well):
     pieces = [piece for piece in pieces if piece]
     if start_well:

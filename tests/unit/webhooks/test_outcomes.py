@@ -288,6 +288,7 @@ header_pairs = st.lists(
 
 @pytest.mark.promise("outcome-total")
 @given(tables, st.integers(-5, 1100), header_pairs, st.binary(max_size=80), st.booleans(), st.integers(0, 50))
+@pytest.mark.full
 def test_total_over_responses(
     table: OutcomeTable,
     status: int,
