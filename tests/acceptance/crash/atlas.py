@@ -65,7 +65,7 @@ When you read the results:
 - Recovery time runs from the crash to the next attempt. It includes enqueueing the rest and starting the new worker.
 - Results are for SQLite unless labelled PostgreSQL. Every run was made on both.
 
-`python -m tests.acceptance.crash.atlas` generates this page. `make test` repeats the runs and compares the results.
+`python -m tests.acceptance.crash.atlas` generates this page. `make test-full` repeats and compares the runs.
 
 ## Summary
 
