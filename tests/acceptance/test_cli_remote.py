@@ -27,6 +27,7 @@ AT_THE_LEDGER: Final = {
     "init": (),
     "migrate": (),
     "check": (),
+    "rehearse": (),
     "up": (),
     "relay": (),
     "worker": (),

@@ -112,6 +112,7 @@ _SECTIONS: Final = {
         "init": "setup",
         "migrate": "setup",
         "check": "setup",
+        "rehearse": "rehearse",
         "config": "setup",
         "queue": "queue",
         "version": "setup",

@@ -11,7 +11,7 @@ from typing import Final
 
 from redrive import tracing
 from redrive.domain.delivery import Lease
-from redrive.domain.envelope import Decoders, Undecodable, decode_opaque
+from redrive.domain.envelope import CURRENT, Decoders, Undecodable, decode_opaque
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import attempt_id, to_text
 from redrive.domain.outcome import (
@@ -88,6 +88,7 @@ class WebhookHandler:
 
     ``clock`` returns Unix time in microseconds, for signing and for Retry-After dates. Workers use the database
     server's clock if there is one, so that a skewed host clock does not make receivers reject signatures.
+    ``envelope_version`` selects the deliveries that the worker claims; rehearsals use their own.
     """
 
     name = WEBHOOK
@@ -100,6 +101,7 @@ class WebhookHandler:
         on_gone: Callable[[str], Awaitable[None]],
         on_tried: Callable[[str, int, bool], Awaitable[None]] | None = None,
         clock: Callable[[], int] = wall_us,
+        envelope_version: int = CURRENT,
     ) -> None:
         self._clock = clock
         self._catalog = catalog
@@ -107,7 +109,7 @@ class WebhookHandler:
         self._confirms = confirms
         self._on_gone = on_gone
         self._on_tried = on_tried or _ignore_probe
-        self._decoders = Decoders({1: decode_opaque})
+        self._decoders = Decoders({envelope_version: decode_opaque})
 
     @property
     def envelope_versions(self) -> frozenset[int]:

@@ -81,7 +81,14 @@ class _NoLease(LeaseGuard):
         return True
 
 
-def test(ledger: Ledger, guard: AddressPolicy, destination: Destination, actor: str, reason: str | None) -> Tried:
+def test(
+    ledger: Ledger,
+    guard: AddressPolicy,
+    destination: Destination,
+    actor: str,
+    reason: str | None,
+    lease: Lease | None = None,  # noqa: PT028 - not a pytest test
+) -> Tried:
     """Send the test event and record the result in the audit log. Raises the same errors as :func:`send`."""
 
     def record(**facts: Any) -> None:
@@ -89,7 +96,7 @@ def test(ledger: Ledger, guard: AddressPolicy, destination: Destination, actor: 
         ledger.transact_sync(lambda tx, now: append_audit(tx, now, actor, TESTED, target, reason, None, after))
 
     try:
-        tried = send(ledger, guard, destination)
+        tried = send(ledger, guard, destination, lease)
     except RedriveError as exc:
         record(ok=False, status=None, error=exc.code)
         raise
@@ -98,26 +105,25 @@ def test(ledger: Ledger, guard: AddressPolicy, destination: Destination, actor: 
     return tried
 
 
-def send(ledger: Ledger, guard: AddressPolicy, destination: Destination) -> Tried:
-    """Send the test event. Blocks. Raises ``ForbiddenAddress`` and ``SecretUnavailable``."""
+def send(ledger: Ledger, guard: AddressPolicy, destination: Destination, lease: Lease | None = None) -> Tried:
+    """Send a new test event, or the one in ``lease``. Blocks. Raises ``ForbiddenAddress`` and ``SecretUnavailable``."""
     catalog = Catalog(ledger, guard)
     compiled = catalog.destination(destination.destination_id)
     assert compiled is not None
     if compiled.forbidden:
         destination.settings.target(guard)
         raise ForbiddenAddress("SSRF protection blocks this destination", param="url")
-    return asyncio.run(_exchange(catalog, destination, compiled))
+    return asyncio.run(_exchange(catalog, lease or new_lease(destination), compiled))
 
 
-async def _exchange(catalog: Catalog, destination: Destination, compiled: Compiled) -> Tried:
+async def _exchange(catalog: Catalog, lease: Lease, compiled: Compiled) -> Tried:
     async def gone(destination_id: str) -> None:
         """Ignore 410 Gone: a test never disables a destination."""
 
     sender = Sender()
     try:
         handler = WebhookHandler(catalog, sender, {}, gone)
-        body = _body()
-        request = handler.request(_lease(destination, body), compiled, body, _NoLease())
+        request = handler.request(lease, compiled, lease.payload, _NoLease())
         begun = time.monotonic()
         observation = await sender.send(request)
         duration_us = int((time.monotonic() - begun) * 1e6)
@@ -126,9 +132,9 @@ async def _exchange(catalog: Catalog, destination: Destination, compiled: Compil
     return Tried(observation, compiled.table.classify(observation, time.time_ns() // 1000, 0), duration_us)
 
 
-def _lease(destination: Destination, body: bytes) -> Lease:
+def new_lease(destination: Destination) -> Lease:
     """Build an in-memory lease with random IDs, so that the receiver does not treat the test as a duplicate."""
-    now = time.time_ns() // 1000
+    now, body = time.time_ns() // 1000, _body()
     return Lease(
         seq=0,
         delivery_id=secrets.token_bytes(16),

@@ -41,21 +41,7 @@ def reap(
     whose: list[tuple[str, str]] = []
 
     def lost(index: int, lease: Row) -> None:
-        seq, fence, generation, attempt, started_at, deferrals, worker = lease
-        closing = Closing(
-            seq,
-            fence,
-            generation,
-            attempt,
-            started_at,
-            deferrals,
-            WORKER_LOST,
-            u[index % len(u)],
-            max(0, now - started_at),
-        )
-        close_one(tx, now, worker, closing)
-        if (row := state_of(tx, seq)) is not None:
-            _mark_for_isolation(tx, seq, generation, row)
+        if (row := _record_loss(tx, now, lease, u[index % len(u)])) is not None:
             whose.append((row.handler, row.destination))
 
     def aged(_: int, waiting: Row) -> None:
@@ -73,6 +59,23 @@ def reap(
     ended = _each(tx, sql("reap_leases"), by, limit, lost)
     ages = _each(tx, sql("reap_ages"), now, limit, aged)
     return Reaped(ended, ages - spared, more=limit in (ended, ages), lost=tuple(whose))
+
+
+def reap_lease(tx: Tx, now: int, seq: int, expired_by: int) -> None:
+    """Record one delivery's running attempt as lost, if its lease expires by the time ``expired_by``."""
+    tx.rows(sql("state_find"), (seq,))  # locks the row
+    for lease in tx.rows(sql("reap_lease"), (seq, expired_by)):
+        _record_loss(tx, now, lease, 0.0)
+
+
+def _record_loss(tx: Tx, now: int, lease: Row, u: float) -> StateRow | None:
+    """Close a lost worker's attempt and return the delivery's new state."""
+    seq, fence, generation, attempt, started_at, deferrals, worker = lease
+    closing = Closing(seq, fence, generation, attempt, started_at, deferrals, WORKER_LOST, u, max(0, now - started_at))
+    close_one(tx, now, worker, closing)
+    if (row := state_of(tx, seq)) is not None:
+        _mark_for_isolation(tx, seq, generation, row)
+    return row
 
 
 def _mark_for_isolation(tx: Tx, seq: int, generation: int, row: StateRow) -> None:

@@ -22,6 +22,11 @@ WHERE disposition = 1 AND leased_until <= ?1
 ORDER BY leased_until
 LIMIT ?2 OFFSET ?3
 
+-- name: reap_lease
+-- One delivery's lease, as in reap_leases. $1 seq $2 expired by
+SELECT seq, fence, generation, attempt, started_at, deferrals, leased_by FROM {schema}.delivery_state
+WHERE seq = $1::bigint AND disposition + 0 = 1 AND leased_until <= $2::bigint
+
 -- name: reap_ages (postgres)
 -- Waiting deliveries past their maximum age. $1 now $2 limit $3 offset
 SELECT s.seq, d.envelope_version

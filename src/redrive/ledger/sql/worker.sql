@@ -38,6 +38,10 @@ UPDATE worker SET seen_at = ?1 WHERE seen_at > ?1
 -- name: worker_stopped
 UPDATE {schema}.worker SET stopped_at = $2::bigint, seen_at = $2::bigint WHERE worker = $1::integer
 
+-- name: worker_killed
+-- Mark a worker that could not report its own shutdown as stopped. $1 name $2 now
+UPDATE {schema}.worker SET stopped_at = $2::bigint WHERE name = $1::text AND stopped_at IS NULL
+
 -- name: worker_live
 SELECT routes FROM {schema}.worker WHERE stopped_at IS NULL AND seen_at >= $1::bigint
 

@@ -1,0 +1,107 @@
+"""``rehearse``: test retries and recovery end to end, or test a receiver's deduplication."""
+
+from __future__ import annotations
+
+import sys
+from functools import partial
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+from rich.text import Text
+
+from redrive.cli.command import Yes, command
+from redrive.cli.output import Output
+from redrive.cli.session import Session
+from redrive.errors import InvalidInput
+from redrive.rehearsal.report import Report, Result, Status
+
+Destination = Annotated[
+    str | None,
+    typer.Option(
+        "--destination",
+        help="Instead of the rehearsal, send one test event twice to this real destination to test its deduplication",
+        metavar="NAME",
+    ),
+]
+Junit = Annotated[Path | None, typer.Option("--junit", help="Also write the checklist as JUnit XML", metavar="FILE")]
+_MARKS: Final = {
+    Status.PASSED: ("PASS", "green"),
+    Status.FAILED: ("FAIL", "bold red"),
+    Status.INCONCLUSIVE: ("WARN", "yellow"),
+    Status.SKIPPED: ("SKIP", "bright_black"),
+}
+
+
+def register(app: typer.Typer) -> None:
+    """Add this module's command to the top-level ``redrive`` command group."""
+    settings = ("mechanism", "tenant", "actor", "allowed_private", "allowed_ports", "allow_http")
+    command(app, "rehearse", settings=settings)(rehearse)
+
+
+def rehearse(session: Session, destination: Destination = None, junit: Junit = None, yes: Yes = False) -> int | None:
+    """Rehearse an outage and its recovery on your ledger.
+
+    Tests retries, dead letters, replay and worker failures with your mechanism and approval rules. The rehearsal uses
+    its own tenants, workers and loopback receiver, so it is safe while real workers run. It usually takes less than a
+    minute, and exits with 1 if a check fails.
+
+    Example: redrive rehearse --junit rehearsal.xml
+    """
+    out = session.out
+    if destination is None and "tenant" in session.flags:
+        raise InvalidInput("--tenant requires --destination", param="tenant", hint="the rehearsal has its own tenants")
+    _write(junit, "")  # fails early, and leaves no stale report if this run is interrupted
+    report = _rehearse(session) if destination is None else _send_twice(session, destination, yes=yes)
+    session.status = 0 if report.ok else 1
+    _write(junit, report.as_junit())
+    if out.is_table:
+        counts = ", ".join(f"{report.count(status)} {status}" for status in Status if report.count(status))
+        out.line(f"{counts} in {report.duration_us / 1e6:.1f} s", style="green" if report.ok else "bold red")
+    else:
+        out.document(report.as_dict())
+    return session.status
+
+
+def _rehearse(session: Session) -> Report:
+    from redrive.rehearsal import checklist
+
+    app = session.app(handlers=True)  # the application may set the mechanism and the approval rules
+    session.status = 1  # a run that a closed pipe cuts short has not passed
+    session.out.note(f"rehearsing on {app.ledger.where} ({app.environment})")
+    return checklist.rehearse(app, session.actor, partial(_show, session.out), session.out.note)
+
+
+def _send_twice(session: Session, name: str, *, yes: bool) -> Report:
+    from redrive.rehearsal.deduplication import send_twice
+    from redrive.webhooks.destinations import Destinations
+    from redrive.webhooks.url import parse_url
+
+    app = session.app()
+    destination = Destinations(app.ledger, app.address_policy).get(name, tenant=session.tenant)
+    origin = parse_url(destination.settings.url).origin
+    session.out.confirm(f"Send one redrive.test event twice to {destination.name} at {origin}?", yes=yes)
+    session.status = 1
+    return send_twice(app, destination, session.actor, partial(_show, session.out))
+
+
+def _show(out: Output, result: Result) -> None:
+    if not out.is_table:
+        return
+    mark, style = _MARKS[result.status]
+    out.line(Text.assemble((mark, style), f"  {result.name}: {result.title}"))
+    for line in result.evidence:
+        out.line(f"      {line}", style="dim")
+    if result.problem is not None:
+        out.line(f"      {result.problem}", style=style)
+    sys.stdout.flush()
+
+
+def _write(path: Path | None, text: str) -> None:
+    if path is None:
+        return
+    try:
+        path.write_text(text, encoding="utf-8")
+    except OSError as exc:
+        hint = "pass --junit a file in a writable directory"
+        raise InvalidInput(f"cannot write {path}: {exc.strerror}", param="junit", hint=hint) from None

@@ -1,0 +1,127 @@
+"""Checks of single deliveries: success, rejection, lost responses and worker failures. Each yields its evidence."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final
+
+from redrive.domain.delivery import Cause
+from redrive.domain.handlers import WEBHOOK
+from redrive.domain.outcome import Category, OutcomeKind
+from redrive.ledger.lifecycle.reap import reap_lease
+from redrive.ledger.queries import timeline
+from redrive.ledger.queries.criteria import DeadFilter
+from redrive.rehearsal.names import TENANTS
+from redrive.rehearsal.receiver import WORKING, Behaviour
+from redrive.rehearsal.report import Failed, require
+from redrive.rehearsal.rig import POLICY, Rig, Sent
+
+_RACES: Final = 12
+_SHORT_LEASE_S: Final = 5.0
+
+
+def delivery(rig: Rig) -> Iterator[str]:
+    """Register the destinations, start two workers and deliver one event."""
+    pauses = rig.app.operations.pausing.board()
+    for tenant in TENANTS:
+        for pause in pauses.over(WEBHOOK, rig.point(WORKING, tenant).destination_id, tenant):
+            raise Failed(f"{pause.actor} paused deliveries ({pause.reason}); rehearse after redrive resume")
+    rig.start_workers(2)
+    yield f"the receiver verified the signature of {rig.delivered(rig.publish('first')).id}"
+    rig.finished(_rejected(rig))  # published now, so that it has the whole outage and replay in which to return
+
+
+def rejection(rig: Rig) -> Iterator[str]:
+    """Publish the rejected event again, and check that it was sent only once."""
+    rig.point(WORKING)
+    sent = _rejected(rig)
+    rig.sleep(POLICY.base / 1e6)
+    rig.delivered(rig.publish("after-rejection"))
+    count = len(rig.receiver.requests(sent.key))
+    require(count == 1, f"{sent.id} was sent {count} times although the receiver rejected it with 422")
+    letters = rig.app.operations.dead(DeadFilter(deliveries=[sent.id], cause=Cause.PERMANENT.value)).items
+    require(letters, f"{sent.id} has no open dead letter with the cause {Cause.PERMANENT}")
+    age_s = (rig.app.ledger.estimate() - letters[0].died_at) / 1e6
+    yield f"{sent.id} got 422 and became a dead letter ({Cause.PERMANENT})"
+    yield f"no second request in {age_s:.1f} s, although the event was published again"
+
+
+def lost_response(rig: Rig) -> Iterator[str]:
+    """Have the receiver apply an event and close the connection without responding."""
+    rig.point(WORKING)
+    sent = rig.publish("lost-response", Behaviour.DROP)
+    rig.delivered(sent)
+    attempts = rig.app.operations.attempts(sent.id)
+    yield _history(rig, sent)
+    require(attempts[0].outcome == OutcomeKind.UNKNOWN, "the lost response was not recorded as an unknown outcome")
+    require(attempts[-1].category == Category.RECEIVER_DUPLICATE, "the retry was not recorded as a duplicate")
+
+
+def competition(rig: Rig) -> Iterator[str]:
+    """Make one worker claim while the other holds a lease, then let both race for single deliveries."""
+    rig.point(WORKING)
+    rig.start_workers(2)
+    held = _in_flight(rig, "contested")
+    later = rig.publish("after-contested")
+
+    def is_stolen() -> bool:
+        return len(rig.receiver.requests(held.key)) > 1
+
+    # Each worker has one slot, so only the other worker can claim now.
+    rig.wait("the second worker to claim", lambda: rig.receiver.requests(later.key) or is_stolen())
+    rig.receiver.may_respond.set()
+    require(_only_worker(rig, held) != _only_worker(rig, later), "only one of the two workers claimed deliveries")
+    yield f"one worker held {held.id}; the other skipped it and claimed the next"
+    wins = Counter(_only_worker(rig, rig.publish(f"race-{number}")) for number in range(_RACES))
+    most = max(wins.values())
+    yield f"{_RACES} races for a single delivery (won {most} to {_RACES - most}) made one request each"
+
+
+def killed_worker(rig: Rig) -> Iterator[str]:
+    """Kill a worker after the receiver has applied its request, and let another worker finish the delivery."""
+    rig.stop_workers()
+    rig.point(WORKING)
+    (victim,) = rig.start_workers(1, _SHORT_LEASE_S)
+    sent = _in_flight(rig, "killed-worker")
+    victim.kill()
+    rig.receiver.may_respond.set()
+    yield f"killed worker {victim.name} with SIGKILL during its {_SHORT_LEASE_S:g} s lease"
+    (successor,) = rig.start_workers(1)
+
+    def is_reaped() -> bool:
+        rig.app.ledger.transact_sync(lambda tx, now: reap_lease(tx, now, timeline.find(tx, sent.id), now))
+        return rig.app.operations.show(sent.id).worker != victim.name
+
+    rig.wait("the lease to expire", is_reaped, every_s=0.25)
+    rig.delivered(sent)
+    attempts = rig.app.operations.attempts(sent.id)
+    yield _history(rig, sent)
+    require(any(one.category == Category.WORKER_LOST for one in attempts), "the lost attempt was not recorded")
+    require(attempts[-1].worker == successor.name, "the next worker did not retry the delivery")
+
+
+def _rejected(rig: Rig) -> Sent:
+    return rig.publish("rejected", Behaviour.REJECT)
+
+
+def _in_flight(rig: Rig, key: str) -> Sent:
+    """Publish an event, and return once the receiver has applied it and is withholding the response."""
+    rig.receiver.may_respond.clear()
+    sent = rig.publish(key, Behaviour.HOLD)
+    rig.wait(f"{sent.id} to reach the receiver", lambda: rig.receiver.requests(key))
+    return sent
+
+
+def _only_worker(rig: Rig, sent: Sent) -> str | None:
+    """Require that a delivery succeeds with a single request, and return the worker that sent it."""
+    rig.delivered(sent)
+    attempts, requests = rig.app.operations.attempts(sent.id), rig.receiver.requests(sent.key)
+    require(len(attempts) == len(requests) == 1, f"expected a single request for {_history(rig, sent)}")
+    return attempts[0].worker
+
+
+def _history(rig: Rig, sent: Sent) -> str:
+    outcomes = ", ".join(f"{one.outcome} ({one.category})" for one in rig.app.operations.attempts(sent.id))
+    requests, effects = len(rig.receiver.requests(sent.key)), rig.receiver.effects[sent.key]
+    return f"{sent.id}: {outcomes}; requests: {requests}, effects: {effects}"

@@ -1,0 +1,68 @@
+"""Guards for a running rehearsal: one run per ledger, and no interruption halfway through a step."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from redrive.errors import Conflict, RedriveError
+from redrive.ledger.base import Ledger
+from redrive.ledger.maintenance.election import give_up_turn, take_turn
+
+EXPIRY_S: Final = 20.0
+"""Seconds after which the lock of a killed rehearsal expires."""
+_RENEW_S: Final = 2.0
+_LOCK: Final = "rehearsal"
+
+
+@contextlib.contextmanager
+def locked(ledger: Ledger, sleep: Callable[[float], None], note: Callable[[str], None]) -> Iterator[None]:
+    """Hold the ledger's rehearsal lock. Raise :class:`Conflict` if another process keeps renewing it."""
+    if not take_turn(ledger, _LOCK, EXPIRY_S):
+        note(f"another rehearsal is running or was killed; waiting up to {EXPIRY_S:g} s")
+        for _ in range(int(EXPIRY_S) + 1):
+            sleep(1.0)
+            if take_turn(ledger, _LOCK, EXPIRY_S):
+                break
+        else:
+            raise Conflict("another rehearsal is running on this ledger", hint="try again when it has finished")
+    done = threading.Event()
+
+    def renew() -> None:
+        while not done.wait(_RENEW_S):
+            with contextlib.suppress(RedriveError):  # the checks report a ledger outage
+                take_turn(ledger, _LOCK, 0)
+
+    renewing = threading.Thread(target=renew, daemon=True, name="rehearsal lock")
+    renewing.start()
+    try:
+        yield
+    finally:
+        done.set()
+        renewing.join()
+        with contextlib.suppress(RedriveError):  # the lock expires
+            give_up_turn(ledger, _LOCK)
+
+
+@contextlib.contextmanager
+def deferred_signals() -> Iterator[Callable[[float], None]]:
+    """Defer SIGINT, SIGTERM and SIGHUP. Yield a sleep function that raises ``KeyboardInterrupt`` after any of them.
+
+    An immediate exception could abandon a write that then commits after the cleanup, or interrupt the cleanup itself.
+    """
+    received: list[int] = []
+
+    def sleep(seconds: float) -> None:
+        time.sleep(seconds)
+        if received:
+            raise KeyboardInterrupt
+
+    with contextlib.ExitStack() as stack:
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            if number is not signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN:  # respect nohup
+                stack.callback(signal.signal, number, signal.signal(number, lambda one, _: received.append(one)))
+        yield sleep

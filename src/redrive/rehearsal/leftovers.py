@@ -1,0 +1,85 @@
+"""Cleanup after a rehearsal. It relies only on the ledger, so it also works for a run that was killed."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from functools import partial
+from typing import Final
+
+from redrive.app import Redrive
+from redrive.domain.delivery import Disposition
+from redrive.domain.gates import FOREVER
+from redrive.errors import Conflict
+from redrive.ledger.lifecycle.reap import reap_lease
+from redrive.ledger.queries import timeline
+from redrive.ledger.queries.criteria import DeadFilter, DeliveryFilter
+from redrive.ledger.statements import sql
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tx import Tx
+from redrive.operations.operator_api import MAX_PAGE
+from redrive.recovery.preview import Selection
+from redrive.rehearsal.names import EVENT_TYPE, ROUTES, TENANTS, actor
+from redrive.rehearsal.report import require
+from redrive.webhooks.destinations import Destinations
+from redrive.webhooks.guard import AddressPolicy
+from redrive.webhooks.settings import DestinationSettings
+
+_PARKED: Final = DestinationSettings("https://rehearsal.invalid/", event_types=(EVENT_TYPE,))
+"""The destinations' settings between runs. Disabling them instead would trigger the alert for stopped destinations."""
+
+
+def clean_up(app: Redrive, reason: str) -> Iterator[str]:
+    """Close everything that rehearsals have left open, and yield the evidence. Their workers must have stopped."""
+    replays = _open_replays(app)
+    for replay in replays:
+        with contextlib.suppress(Conflict):  # already ended
+            app.releases.end(replay.id, reason=reason, actor=actor())
+    pending = _pending(app)
+    for delivery_id in pending:
+        with contextlib.suppress(Conflict):  # expired in the meantime
+            app.operations.cancel(delivery_id, reason=reason, actor=actor())
+        app.ledger.transact_sync(partial(_revoke_lease, delivery_id))
+    for replay in replays:
+        app.releases.step(replay.id)  # records the outcomes of its last deliveries
+    if letters := _dead_letters(app):
+        app.letters.discard(Selection(deliveries=tuple(letters)), reason=reason, actor=actor())
+    if workers := [worker.name for worker in app.operations.workers() if worker.routes == ROUTES]:
+        app.ledger.transact_sync(lambda tx, now: tx.many(sql("worker_killed"), [(name, now) for name in workers]))
+    _park_destinations(app, reason)
+    if replays or pending or letters:
+        yield (
+            f"dead letters discarded: {len(letters)}, deliveries cancelled: {len(pending)}, "
+            f"replays ended: {len(replays)}"
+        )
+    remaining = [*(replay.id for replay in _open_replays(app)), *_pending(app), *_dead_letters(app)]
+    require(not remaining, f"still open: {', '.join(remaining)}; run redrive rehearse again")
+    yield "the rehearsal's tenants have no open dead letter, pending delivery or active replay"
+
+
+def _open_replays(app: Redrive) -> list[RedriveView]:
+    """Return the unfinished replays that involve only the rehearsal's tenants."""
+    now = app.ledger.estimate()
+    return [one for one in app.plans.list(actor=actor()) if not one.standing(now).over or one.progress.under_way]
+
+
+def _pending(app: Redrive) -> list[str]:
+    unfinished = (Disposition.WAITING, Disposition.LEASED)
+    filters = [DeliveryFilter(tenant=tenant, event_type=EVENT_TYPE, dispositions=unfinished) for tenant in TENANTS]
+    return [view.id for one in filters for view in app.operations.search(one, limit=MAX_PAGE).items]
+
+
+def _dead_letters(app: Redrive) -> list[str]:
+    filters = [DeadFilter(tenant=tenant, event_type=EVENT_TYPE) for tenant in TENANTS]
+    return [letter.delivery for one in filters for letter in app.operations.dead(one, limit=MAX_PAGE).items]
+
+
+def _revoke_lease(delivery_id: str, tx: Tx, now: int) -> None:
+    reap_lease(tx, now, timeline.find(tx, delivery_id), FOREVER)
+
+
+def _park_destinations(app: Redrive, reason: str) -> None:
+    registry = Destinations(app.ledger, AddressPolicy())
+    for tenant in TENANTS:
+        if any(one.name == tenant and one.settings.url != _PARKED.url for one in registry.list(tenant=tenant)):
+            registry.change(tenant, _PARKED, tenant=tenant, actor=actor(), reason=reason)

@@ -1,0 +1,52 @@
+"""The check of the worker mechanism, on a ticket queue that real workers do not use."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Iterator
+
+from redrive.errors import RedriveError
+from redrive.queues.broker import Broker
+from redrive.queues.url import DATABASE, BrokerUrl, redacted
+from redrive.rehearsal.report import Inconclusive
+from redrive.rehearsal.rig import Rig
+
+
+def private_queue(mechanism: str, environment: str) -> str:
+    """Return the URL of the rehearsal's ticket queue on the same broker as ``mechanism``."""
+    url = BrokerUrl.parse(mechanism)
+    if url.kind == "sqs":
+        return f"{url.address}-rehearsal"
+    name = url.queue or f"redrive.tickets.{environment}"
+    return f"{url.address}{'&' if '?' in url.address else '?'}queue={name}.rehearsal"
+
+
+def check(rig: Rig) -> Iterator[str]:
+    """Pass a ticket through the broker. On success, the rehearsal's workers use the same queue."""
+    mechanism, environment = rig.app.mechanism, rig.app.environment
+    if mechanism == DATABASE:
+        yield f"database (no broker); other workers on this ledger: {len(rig.app.operations.workers())}"
+        return
+    private = private_queue(mechanism, environment)
+    with asyncio.Runner() as runner, contextlib.ExitStack() as stack:
+
+        def connect(url: str) -> Broker:
+            broker = Broker(url, environment)
+            stack.callback(lambda: runner.run(broker.close()))
+            return broker
+
+        yield f"{redacted(mechanism)} is reachable; tickets waiting: {runner.run(connect(mechanism).depth())}"
+        queue = connect(private)
+        try:
+            runner.run(queue.send(1))
+        except RedriveError as exc:
+            if BrokerUrl.parse(mechanism).kind != "sqs":
+                raise
+            yield exc.message
+            raise Inconclusive(
+                f"to rehearse with SQS tickets, create {queue.where} and grant access to it; this run polls the ledger"
+            ) from None
+        rig.wait(f"a ticket from {queue.where}", lambda: runner.run(queue.take(1)))
+    rig.mechanism = private
+    yield f"sent and received a ticket on {queue.where}, which the rehearsal's workers use"

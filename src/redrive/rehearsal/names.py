@@ -1,0 +1,25 @@
+"""The reserved names that separate a rehearsal from real work."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from redrive.domain.actor import Actor, Role
+from redrive.domain.handlers import WEBHOOK
+
+ENVELOPE_VERSION: Final = 32767
+"""Workers of every release claim only the envelope versions that they support. Only rehearsal workers support this one,
+and they support no other."""
+ROUTES: Final = ((WEBHOOK, ENVELOPE_VERSION),)
+TENANT: Final = "redrive-rehearsal-a"
+OTHER_TENANT: Final = "redrive-rehearsal-b"
+TENANTS: Final = (TENANT, OTHER_TENANT)
+"""Each tenant has one destination with the tenant's name. Runs reuse them, because destinations cannot be deleted."""
+EVENT_TYPE: Final = "redrive.rehearsal"
+OPERATOR: Final = "rehearsal-operator"
+APPROVER: Final = "rehearsal-approver"
+
+
+def actor(name: str = OPERATOR, role: Role = Role.OPERATOR) -> Actor:
+    """Return an actor whose permissions cover only the rehearsal's tenants."""
+    return Actor(name, role, "cli", frozenset(TENANTS))

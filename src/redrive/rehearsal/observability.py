@@ -1,0 +1,58 @@
+"""Checks of the metrics and logs that a rehearsal produces. Each yields its evidence."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+
+from redrive.domain.handlers import WEBHOOK
+from redrive.insight.metrics import exposition
+from redrive.ledger.tables.counters import OTHER, PLACES
+from redrive.rehearsal.names import TENANTS
+from redrive.rehearsal.receiver import WORKING
+from redrive.rehearsal.report import Inconclusive, require
+from redrive.rehearsal.rig import Rig
+
+
+def metrics(rig: Rig) -> Iterator[str]:
+    """Deliver an event to each destination, and wait for its counter to rise."""
+    rig.point(WORKING)
+    before = _deliveries_counted(rig)
+    for tenant in TENANTS:
+        rig.delivered(rig.publish(f"metrics-{tenant}", tenant=tenant))
+
+    def risen() -> Counter[str] | None:
+        after = _deliveries_counted(rig)
+        labels = [name if name in after else OTHER for name in TENANTS]
+        return after if all(after[label] > before[label] for label in labels) else None
+
+    after = rig.wait("redrive_attempts_total to rise for both destinations", risen, every_s=1.0)
+    for name in TENANTS:
+        if name not in after:
+            raise Inconclusive(f'only {PLACES} destinations get their own label; {name} is counted as "{OTHER}"')
+        series = f'redrive_attempts_total{{destination="{name}",outcome="delivered"}}'
+        yield f"{series} rose from {before[name]} to {after[name]}"
+
+
+def _deliveries_counted(rig: Rig) -> Counter[str]:
+    """Scrape the metrics, and return the successful attempts by destination label."""
+    labels = {name: f'handler="{WEBHOOK}",tenant="{name}",destination="{name}"' for name in TENANTS}
+    labels[OTHER] = f'tenant="",destination="{OTHER}"'
+    counts: Counter[str] = Counter()
+    for line in exposition(rig.app.ledger).splitlines():
+        for name, text in labels.items():
+            if line.startswith("redrive_attempts_total{") and f'{text},outcome="delivered"' in line:
+                counts[name] += int(line.rpartition(" ")[2])
+    return counts
+
+
+def logs(rig: Rig) -> Iterator[str]:
+    """Stop the workers, and search their output for the planted secrets."""
+    rig.stop_workers()
+    text = "".join(worker.log for worker in rig.workers)
+    require("dlv_" in text, "the workers logged nothing about their failed deliveries")
+    planted = {name.replace("_", " "): value for name, value in rig.receiver.secrets._asdict().items()}
+    yield f"planted: {', '.join(planted)}"
+    yield f"searched {len(text.splitlines())} lines of text and JSON debug logs from {len(rig.workers)} workers"
+    leaked = [name for name, value in planted.items() if value.removeprefix("whsec_") in text]
+    require(not leaked, f"the logs contain these secrets: {', '.join(leaked)}")
