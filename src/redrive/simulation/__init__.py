@@ -1,0 +1,1 @@
+"""Comparison of retry policies in virtual time, and HTML reports with charts."""

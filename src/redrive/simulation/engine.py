@@ -1,0 +1,231 @@
+"""A discrete-event simulation of workers that deliver to one destination under the real retry rules."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from itertools import product
+from typing import Final
+
+from redrive.domain.decide import decide
+from redrive.domain.delivery import Cause, Disposition, Standing
+from redrive.domain.gates import FOREVER, blocks
+from redrive.domain.outcome import SUCCESS, WORKER_LOST, Outcome, OutcomeKind, confirmed, ruled_out
+from redrive.domain.policy import OnUnknown
+from redrive.errors import InvalidInput
+from redrive.simulation.clock import Clock
+from redrive.simulation.fleet import Fleet, Scaling, Worker
+from redrive.simulation.result import Log, Result, summarize
+from redrive.simulation.scenario import Scenario
+from redrive.simulation.throttle import Throttle
+from redrive.simulation.workload import Draws, Receiver, Workload
+from redrive.worker.lanes import Lanes
+
+MAX_RUN_ATTEMPTS: Final = 5_000_000
+"""Maximum attempts of one policy on one fleet. The retry budget is no bound, because it does not count 429s."""
+_STEPS_PER_UPDATE: Final = 20_000
+
+
+def simulate(
+    scenario: Scenario,
+    fleets: Sequence[Scaling] = tuple(Scaling),
+    progress: Callable[[int, int], None] = lambda done, total: None,
+) -> list[Result]:
+    """Run each policy on each fleet until every delivery has succeeded or become a dead letter.
+
+    Args:
+        scenario: The scenario. Equal scenarios give equal results.
+        fleets: The kinds of fleet to run.
+        progress: Called regularly with the numbers of finished deliveries and of all deliveries, over all runs.
+
+    Raises:
+        InvalidInput: A run exceeds :data:`MAX_RUN_ATTEMPTS`.
+    """
+    workload, count = Workload(scenario), scenario.deliveries
+    runs = list(product(fleets, scenario.policies))
+    results: list[Result] = []
+    for fleet, policy in runs:
+        log = _Run(workload, policy, fleet).run(lambda done: progress(len(results) * count + done, len(runs) * count))
+        results.append(summarize(workload, policy, fleet, log))
+    return results
+
+
+@dataclass(slots=True, eq=False)
+class _Delivery:
+    number: int
+    arrived_at: int
+    leased: bool = False
+    finished: bool = False
+    attempt: int = 0
+    ambiguous: bool = False
+
+
+@dataclass(slots=True, eq=False)
+class _Attempt:
+    delivery: _Delivery
+    worker: Worker
+    started_at: int
+    jitter: float
+    is_probe: bool
+
+
+class _Run:
+    """One policy on one fleet."""
+
+    def __init__(self, workload: Workload, policy: str, scaling: Scaling) -> None:
+        self._scenario = scenario = workload.scenario
+        self._arrivals = workload.arrivals
+        self._policy_name = policy
+        self._policy = scenario.policies[policy]
+        self._clock = Clock()
+        self._receiver = Receiver(workload)
+        self._fleet = Fleet(self._clock, scenario.workers, scaling, self._arrivals[0])
+        self._throttle = Throttle(self._clock, scenario.limits, scenario.breaker, self._policy.retry_after_cap)
+        self._lanes = Lanes(scenario.workers.retry_share)
+        self._due_first: deque[_Delivery] = deque()
+        self._due_retries: deque[_Delivery] = deque()
+        self._by_deadline: deque[_Delivery] = deque()
+        self._running: dict[int, _Attempt] = {}
+        self._wake_at = 0
+        self._log = Log()
+
+    def run(self, progress: Callable[[int], None]) -> Log:
+        clock, log, count = self._clock, self._log, len(self._arrivals)
+        clock.call_at(self._arrivals[0], self._arrive, 0)
+        for termination in self._scenario.terminations:
+            clock.call_at(termination.at, self._terminate, termination.workers)
+        steps = 0
+        while len(log.ends) < count:
+            clock.step()
+            if self._due_first or self._due_retries:
+                self._dispatch()
+            steps += 1
+            if steps % _STEPS_PER_UPDATE == 0:
+                self._check_size()
+                progress(len(log.ends))
+        progress(count)
+        log.duplicates, log.breaker_openings = self._receiver.duplicates, self._throttle.openings
+        log.cold_starts, log.uptime = self._fleet.cold_starts, self._fleet.uptime()
+        return log
+
+    def _check_size(self) -> None:
+        if len(self._log.starts) > MAX_RUN_ATTEMPTS:
+            key = f"policies.{self._policy_name}"
+            raise InvalidInput(
+                f"{self._scenario.name}: {key} needs more than {MAX_RUN_ATTEMPTS:,} attempts",
+                param=key,
+                hint="reduce the number of arrivals, or the policy's max_attempts or max_age",
+            )
+
+    def _arrive(self, number: int) -> None:
+        clock = self._clock
+        if not self._by_deadline:
+            clock.call_at(clock.now + self._policy.max_age, self._expire)
+        delivery = _Delivery(number, clock.now)
+        self._due_first.append(delivery)
+        self._by_deadline.append(delivery)
+        if number + 1 < len(self._arrivals):
+            clock.call_at(self._arrivals[number + 1], self._arrive, number + 1)
+
+    def _expire(self) -> None:
+        """Dead-letter the waiting deliveries that have reached ``max_age``, as the reaper does."""
+        queue, max_age = self._by_deadline, self._policy.max_age
+        while queue and queue[0].arrived_at + max_age <= self._clock.now:
+            delivery = queue.popleft()
+            if not (delivery.finished or delivery.leased):
+                self._dead_letter(delivery, Cause.AGE_EXHAUSTED)
+        if queue:
+            self._clock.call_at(queue[0].arrived_at + max_age, self._expire)
+
+    def _dispatch(self) -> None:
+        """Start as many due deliveries as the limits and the free slots allow."""
+        first, retries = self._due_first, self._due_retries
+        while first or retries:
+            if first and first[0].finished:
+                first.popleft()
+            elif retries and retries[0].finished:
+                retries.popleft()
+            elif (opens_at := self._throttle.opens_at()) > self._clock.now:
+                if opens_at not in (self._wake_at, FOREVER):
+                    self._wake_at = opens_at
+                    self._clock.call_at(opens_at, lambda: None)  # a dispatch follows every call
+                return
+            elif not self._fleet.available:
+                self._fleet.scale_up(min(len(first) + len(retries), self._throttle.room()))
+                return
+            elif retries and (not first or self._lanes.wants(1).retry):
+                self._start(retries.popleft())
+            else:
+                self._start(first.popleft())
+
+    def _start(self, delivery: _Delivery) -> None:
+        now = self._clock.now
+        delivery.leased = True
+        delivery.attempt += 1
+        draws = self._receiver.draw(delivery.number)
+        if delivery.ambiguous and self._policy.on_unknown is OnUnknown.CONFIRM:
+            outcome, duration = self._confirm_then_send(delivery.number, draws)
+        else:
+            outcome, duration = self._receiver.respond(delivery.number, now, draws)
+        attempt = _Attempt(delivery, self._fleet.acquire(), now, draws.jitter, self._throttle.start())
+        self._running[delivery.number] = attempt
+        self._log.starts.append(now)
+        self._clock.call_at(now + duration, self._finish, attempt, outcome)
+
+    def _confirm_then_send(self, number: int, draws: Draws) -> tuple[Outcome, int]:
+        """Check for an earlier effect, which takes as long as a request, and send only if there was none."""
+        now, check = self._clock.now, min(draws.latency, self._scenario.destination.timeout)
+        if settled := confirmed(self._receiver.confirm(number, now, draws)):
+            return settled, check
+        outcome, duration = self._receiver.respond(number, now, draws)
+        return ruled_out(outcome), check + duration
+
+    def _finish(self, attempt: _Attempt, outcome: Outcome) -> None:
+        if not attempt.worker.stopped:
+            self._stop_running(attempt)
+            self._fleet.release(attempt.worker)
+            self._record(attempt, outcome)
+
+    def _stop_running(self, attempt: _Attempt) -> None:
+        del self._running[attempt.delivery.number]
+        self._log.busy += self._clock.now - attempt.started_at
+
+    def _terminate(self, workers: int) -> None:
+        """Kill workers. Their attempts end when the leases expire, which were extended after every third of a lease."""
+        self._fleet.kill(workers)
+        now, lease = self._clock.now, self._scenario.workers.lease
+        for attempt in [one for one in self._running.values() if one.worker.stopped]:
+            self._stop_running(attempt)
+            extended_at = now - (now - attempt.started_at) % (lease // 3)
+            self._clock.call_at(extended_at + lease, self._record, attempt, WORKER_LOST)
+
+    def _record(self, attempt: _Attempt, outcome: Outcome) -> None:
+        """Apply an outcome as the ledger does, which calls :func:`decide` for everything but a plain success."""
+        now, log, policy, delivery = self._clock.now, self._log, self._policy, attempt.delivery
+        self._throttle.finish(outcome, now - attempt.started_at, attempt.jitter)
+        if attempt.is_probe:
+            self._throttle.finish_probe(outcome, attempt.started_at + self._scenario.workers.lease)
+        if outcome.kind in SUCCESS:
+            delivery.finished = True
+            log.latencies.append(now - delivery.arrived_at)
+            log.ends.append(now)
+            return
+        log.unknown += outcome.kind is OutcomeKind.UNKNOWN
+        log.throttled += blocks(outcome)
+        deadline = delivery.arrived_at + policy.max_age
+        before = Standing(
+            Disposition.LEASED, delivery.attempt, policy.max_attempts, deadline, ambiguous=delivery.ambiguous
+        )
+        after = decide(before, outcome, policy, now, attempt.jitter)
+        delivery.leased, delivery.attempt, delivery.ambiguous = False, after.attempt, after.ambiguous
+        if after.cause is None:
+            self._clock.call_at(now + after.delay_us, self._due_retries.append, delivery)
+        else:
+            self._dead_letter(delivery, after.cause)
+
+    def _dead_letter(self, delivery: _Delivery, cause: Cause) -> None:
+        delivery.finished = True
+        self._log.causes[cause] += 1
+        self._log.ambiguous_dead_letters += delivery.ambiguous
+        self._log.ends.append(self._clock.now)

@@ -1,0 +1,125 @@
+"""Simulated worker processes: their slots, starts, stops and running time."""
+
+from __future__ import annotations
+
+import enum
+import math
+from collections import deque
+from dataclasses import dataclass
+
+from redrive.simulation.clock import Clock
+from redrive.simulation.scenario import Workers
+
+
+class Scaling(enum.StrEnum):
+    """How the number of workers follows the load."""
+
+    WARM = "warm"
+    """All workers run all the time."""
+    FROM_ZERO = "from-zero"
+    """Workers start when deliveries wait for a slot, and stop when idle."""
+
+
+@dataclass(slots=True, eq=False)
+class Worker:
+    """One worker process."""
+
+    busy: int = 0
+    idle_since: int = 0
+    has_idle_timer: bool = False
+    stopped: bool = False
+
+
+class Fleet:
+    """The workers of one run.
+
+    Attributes:
+        available: Workers with a free slot, which take deliveries in turn.
+        cold_starts: The number of workers that had to start during the run.
+    """
+
+    def __init__(self, clock: Clock, settings: Workers, scaling: Scaling, start: int) -> None:
+        self._clock = clock
+        self._settings = settings
+        self._is_warm = scaling is Scaling.WARM
+        self._running = [Worker() for _ in range(settings.count if self._is_warm else 0)]
+        self._starting = 0
+        self._uptime = 0
+        self._counted_until = start
+        self.available = deque(self._running)
+        self.cold_starts = 0
+
+    def uptime(self) -> int:
+        """Return the total microseconds for which workers have been starting or running since the first arrival."""
+        self._count_uptime()
+        return self._uptime
+
+    def _count_uptime(self) -> None:
+        if (elapsed := self._clock.now - self._counted_until) > 0:
+            self._uptime += elapsed * (len(self._running) + self._starting)
+            self._counted_until = self._clock.now
+
+    def acquire(self) -> Worker:
+        """Occupy a slot of the next available worker."""
+        worker = self.available.popleft()
+        worker.busy += 1
+        if worker.busy < self._settings.slots:
+            self.available.append(worker)
+        return worker
+
+    def release(self, worker: Worker) -> None:
+        """Free one of a worker's slots."""
+        if worker.busy == self._settings.slots:
+            self.available.append(worker)
+        worker.busy -= 1
+        if not worker.busy:
+            self._idle(worker)
+
+    def scale_up(self, waiting: int) -> None:
+        """Start enough workers for ``waiting`` more attempts, up to the size of the fleet."""
+        settings = self._settings
+        wanted = min(math.ceil(waiting / settings.slots), settings.count - len(self._running))
+        while self._starting < wanted:
+            self._count_uptime()
+            self._starting += 1
+            self.cold_starts += 1
+            self._clock.call_at(self._clock.now + settings.startup, self._ready)
+
+    def kill(self, count: int) -> None:
+        """Stop the ``count`` oldest workers at once. A warm fleet replaces them."""
+        for worker in self._running[:count]:
+            self._stop(worker)
+        if self._is_warm:
+            self.scale_up(self._settings.count * self._settings.slots)
+
+    def _ready(self) -> None:
+        worker = Worker()
+        self._starting -= 1
+        self._running.append(worker)
+        self.available.append(worker)
+        self._idle(worker)
+
+    def _idle(self, worker: Worker) -> None:
+        worker.idle_since = self._clock.now
+        if not (self._is_warm or worker.has_idle_timer):
+            self._set_idle_timer(worker)
+
+    def _set_idle_timer(self, worker: Worker) -> None:
+        worker.has_idle_timer = True
+        self._clock.call_at(worker.idle_since + self._settings.linger, self._stop_if_idle, worker)
+
+    def _stop_if_idle(self, worker: Worker) -> None:
+        worker.has_idle_timer = False
+        if worker.busy or worker.stopped:
+            return
+        if self._clock.now < worker.idle_since + self._settings.linger:
+            self._set_idle_timer(worker)
+        else:
+            self._stop(worker)
+
+    def _stop(self, worker: Worker) -> None:
+        self._count_uptime()
+        worker.stopped = True
+        self._running.remove(worker)
+        if worker.busy < self._settings.slots:
+            self.available.remove(worker)

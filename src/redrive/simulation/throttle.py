@@ -1,0 +1,143 @@
+"""The destination's rate limit, 429 block and circuit breaker, kept in memory instead of in the ledger.
+
+The rules come from :mod:`redrive.domain`. The bookkeeping around them follows ``ledger/lifecycle/worker_report.py``,
+and ``tests/sim/test_simulation_agreement.py`` compares the two.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from redrive.domain.breaker import BreakerRules, BreakerState, Seen, Window, judge_breaker, speaks
+from redrive.domain.gates import FOREVER, UNSAID_US, Breaker, Limit, blocked_until, blocks, paced
+from redrive.domain.outcome import DELIVERED, Outcome
+from redrive.domain.units import SECOND
+from redrive.ledger.limits.adaptive_rate import QUIET_US, STEP_US
+from redrive.simulation.bucket import Bucket
+from redrive.simulation.clock import Clock
+from redrive.worker.tally import ASKS, INTERVAL_S
+
+
+@dataclass(slots=True)
+class _Tally:
+    """The results since the workers' last report."""
+
+    succeeded: int = 0
+    failed: int = 0
+    throttled: int = 0
+    longest: int = 0
+
+
+class Throttle:
+    """Decides when attempts may start. ``openings`` counts how often the closed circuit breaker opened."""
+
+    def __init__(self, clock: Clock, limit: Limit, rules: BreakerRules, retry_after_cap: int) -> None:
+        self._clock = clock
+        self._rules = rules
+        self._retry_after_cap = retry_after_cap
+        self._permits = limit.concurrency or FOREVER
+        self._bucket = None if limit.rate is None else Bucket(limit.rate, limit.burst)
+        self._adapts = limit.empty
+        self._adapted_at = 0
+        self._blocked_until = 0
+        self._state = BreakerState()
+        self._open_until = 0
+        self._window: Window | None = None
+        self._tally = _Tally()
+        self._reports_left = 0
+        self.openings = 0
+
+    def opens_at(self) -> int:
+        """Return the earliest start of the next attempt, or ``FOREVER`` if a running attempt must finish first."""
+        if not self._permits:
+            return FOREVER
+        at = self._blocked_until if self._blocked_until > self._open_until else self._open_until  # faster than max()
+        return self._bucket.next_token_at if self._bucket and self._bucket.next_token_at > at else at
+
+    def room(self) -> int:
+        """Return how many attempts may start now, provided that :meth:`opens_at` has passed."""
+        if self._state.opens:
+            return 1
+        return min(self._permits, self._bucket.tokens(self._clock.now) if self._bucket else FOREVER)
+
+    def start(self) -> bool:
+        """Count the start of an attempt, and return whether it is the circuit breaker's probe."""
+        self._permits -= 1
+        if self._bucket is not None:
+            self._bucket.spend(self._clock.now)
+        if not self._state.opens:
+            return False
+        self._state = BreakerState(Breaker.HALF_OPEN, self._clock.now, self._state.opens)
+        self._open_until = FOREVER
+        return True
+
+    def finish(self, outcome: Outcome, duration: int, jitter: float) -> None:
+        """Count the end of an attempt."""
+        self._permits += 1
+        tally, healthy = self._tally, outcome is DELIVERED or speaks(outcome)
+        if healthy is not None:
+            tally.succeeded += healthy
+            tally.failed += not healthy
+            if duration > tally.longest:
+                tally.longest = duration
+        elif blocks(outcome):
+            tally.throttled += not outcome.retry_after_us
+            if outcome.retry_after_us or not (self._adapts and self._bucket):
+                wait = min(outcome.retry_after_us or UNSAID_US, self._retry_after_cap)
+                self._blocked_until = max(self._blocked_until, blocked_until(self._clock.now, wait, jitter))
+        if not self._reports_left:
+            self._reports_left = 1
+            self._schedule_report()
+
+    def finish_probe(self, outcome: Outcome, lease_end: int) -> None:
+        """Close or reopen the circuit breaker. After an inconclusive probe, the next one starts at ``lease_end``."""
+        self._open_until = lease_end
+        healthy, started = speaks(outcome), self._state.since
+        if healthy is not None:
+            self._judge(Window(0, 0), Seen(started, None) if healthy else Seen(None, started))
+
+    def _schedule_report(self) -> None:
+        self._clock.call_at(self._clock.now + int(INTERVAL_S * SECOND), self._report)
+
+    def _report(self) -> None:
+        now, window = self._clock.now, self._window
+        tally, self._tally = self._tally, _Tally()
+        if self._adapts:
+            self._adapt(tally)
+        self._reports_left -= 1
+        if tally.failed or (window and window.since >= now - self._rules.window_us):
+            if window is None or window.since < self._rules.window_start(now, tally.longest):
+                window = Window(0, 0, now)
+            self._window = window = Window(
+                window.succeeded + tally.succeeded, window.failed + tally.failed, window.since
+            )
+            if window.failed >= self._rules.share * self._rules.volume:  # fewer failures cannot open the breaker
+                self._judge(window, Seen())
+                if tally.failed:
+                    self._reports_left = ASKS  # the breaker may still open without further results
+        if self._reports_left:
+            self._schedule_report()
+
+    def _judge(self, window: Window, seen: Seen) -> None:
+        if move := judge_breaker(self._rules, self._clock.now, self._state, window, seen):
+            self.openings += self._state.breaker is Breaker.CLOSED
+            self._state = BreakerState(move.breaker, self._clock.now, move.opens)
+            self._open_until = move.until
+            self._window = None
+
+    def _adapt(self, tally: _Tally) -> None:
+        """Update the adaptive rate limit, which follows 429 responses without Retry-After."""
+        now, bucket = self._clock.now, self._bucket
+        if bucket is None:
+            rate = paced(None, tally.succeeded, tally.throttled) if tally.throttled else None
+        elif now >= self._adapted_at + QUIET_US:
+            rate = None
+        elif now >= self._adapted_at + STEP_US and (tally.succeeded or tally.throttled):
+            rate = paced(bucket.rate, tally.succeeded, tally.throttled)
+        else:
+            return
+        self._adapted_at = now
+        if bucket and rate:
+            bucket.set_rate(rate)
+        else:
+            self._bucket = Bucket(rate) if rate else None
