@@ -19,7 +19,7 @@ from typer.core import TyperCommand, TyperGroup
 from redrive.cli.output import Mode, Output
 from redrive.cli.session import Session
 from redrive.errors import ConfigError, InvalidInput, RedriveError
-from redrive.ledger.queries.criteria import CHOOSING, refuse_empty
+from redrive.ledger.queries.criteria import PARAMETERS, refuse_empty
 
 INTERRUPTED: Final = 130
 _GLOBAL_PANEL: Final = "Global options"
@@ -219,7 +219,7 @@ def command(
 
         @functools.wraps(function)
         def run(ctx: typer.Context, **given: Any) -> None:
-            filters = {name: given.get(name) for name in CHOOSING}
+            filters = {one.name: given.get(one.field) for one in PARAMETERS}
             session = _session(ctx, given, flags)
             if options is not None:
                 given["options"] = {name: given.pop(name) for name in options}

@@ -4,74 +4,70 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterator, Mapping
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from datetime import datetime
+from typing import Annotated, Any, Final
 
 import typer
 
 from redrive.cli.session import Session
 from redrive.cli.values import complete_destination, complete_handler, read_past
 from redrive.domain.delivery import Disposition
-from redrive.domain.outcome import Category
 from redrive.errors import InvalidInput
-from redrive.ledger.queries.criteria import NO_DESTINATION, NOWHERE
-
-if TYPE_CHECKING:
-    from redrive.ledger.queries.criteria import DeadFilter, DeliveryFilter
+from redrive.ledger.queries.criteria import (
+    NO_DESTINATION,
+    NOWHERE,
+    PARAMETERS,
+    DeadFilter,
+    DeliveryFilter,
+    plain,
+)
 
 ALL_PAGE: Final = 500
 """Page size used with ``--all``."""
 
 
-def _filter(annotation: Any, name: str, text: str, metavar: str | None = "NAME", **more: Any) -> Any:
-    return Annotated[annotation, typer.Option(name, help=text, metavar=metavar, rich_help_panel="Filters", **more)]
+_METAVARS: Final = {datetime: "TIME", int: "N", str: "TEXT"}
+_COMPLETIONS: Final = {"destination": complete_destination, "handler": complete_handler}
 
 
-COMMON_FILTERS: Mapping[str, Any] = {
-    "tenant": _filter(str | None, "--tenant", "Filter by tenant"),
-    "scope": _filter(str | None, "--scope", "Filter by scope, a label within the tenant"),
-    "destination": _filter(
-        str | None,
-        "--destination",
-        "Filter by destination name or ID; - selects jobs without one",
-        autocompletion=complete_destination,
-    ),
-    "handler": _filter(str | None, "--handler", "Filter by handler", autocompletion=complete_handler),
-    "event_type": _filter(str | None, "--event-type", "Filter by event type", "TYPE"),
-    "category": _filter(
-        Category | None,
-        "--category",
-        "Filter by the last outcome category, such as handler_error",
-        None,
-        show_choices=False,
-    ),
-    "since": _filter(str | None, "--since", "Start of the time range: a timestamp, or an age such as 2h", "TIME"),
-    "until": _filter(
-        str | None, "--until", "End of the time range, exclusive: a timestamp, or an age such as 2h", "TIME"
-    ),
-    "redrive": _filter(str | None, "--redrive", "Only deliveries sent by this replay (rdr_...)", "ID"),
-    "ambiguous": _filter(
-        bool | None,
-        "--ambiguous/--not-ambiguous",
-        "Filter by whether an attempt may have taken effect without confirmation",
-        None,
-    ),
-}
+def filter_option(
+    annotation: Any, name: str, text: str, metavar: str | None = "TEXT", *aliases: str, **more: Any
+) -> Any:
+    """Declare an option in the help's Filters panel."""
+    return Annotated[
+        annotation, typer.Option(name, *aliases, help=text, metavar=metavar, rich_help_panel="Filters", **more)
+    ]
+
+
+def filter_options(of: type[DeliveryFilter | DeadFilter]) -> dict[str, Any]:
+    """Declare an option for each shared filter parameter, keyed by filter field."""
+    return {
+        one.field: filter_option(
+            (str if one.kind is datetime else one.kind) | None,
+            f"{one.flag}/{one.option(False)}" if one.kind is bool else one.flag,
+            one.describe(of),
+            _METAVARS.get(one.kind, one.name.upper()),
+            *(["--task"] if one.name == "scope" else []),
+            autocompletion=_COMPLETIONS.get(one.name),
+        )
+        for one in PARAMETERS
+    }
+
+
 LIST_FILTERS: Mapping[str, Any] = {
-    **COMMON_FILTERS,
-    "state": _filter(
+    **filter_options(DeliveryFilter),
+    "state": filter_option(
         list[str] | None,
         "--state",
         "Filter by state: waiting, leased, delivered, no_op, dead or cancelled; repeatable",
         "STATE",
     ),
-    "held": _filter(
+    "held": filter_option(
         bool | None,
         "--held/--not-held",
         "Filter by whether an operator or a disabled destination holds the delivery",
         None,
     ),
-    "event_id": _filter(str | None, "--event-id", "Filter by the event ID that the publisher supplied", "TEXT"),
-    "key": _filter(str | None, "--key", "Filter by idempotency key", "TEXT"),
 }
 After = Annotated[
     str | None, typer.Option("--after", help="Pagination cursor from the previous page", metavar="CURSOR")
@@ -143,37 +139,18 @@ def nothing(session: Session, what: str, filters: DeadFilter | DeliveryFilter) -
 
 def common_filter(session: Session, options: Mapping[str, Any]) -> dict[str, Any]:
     """Parse the filters that deliveries and dead letters share."""
-    now = session.now()
-    category = options["category"]
-    destination = destination_id(session, options["destination"], options["tenant"])
-    return {
-        "tenant": options["tenant"],
-        "scope": options["scope"],
-        "destination": NO_DESTINATION if destination == NOWHERE else destination,
-        "handler": options["handler"],
-        "event_type": options["event_type"],
-        "category": None if category is None else category.value,
-        "since": read_past(options["since"], now, "since"),
-        "until": read_past(options["until"], now, "until"),
-        "ambiguous": options["ambiguous"],
-        "redrive": options["redrive"],
-    }
+    now, values = session.now(), {one.field: plain(options[one.field]) for one in PARAMETERS}
+    times = {one.field: read_past(values[one.field], now, one.name) for one in PARAMETERS if one.kind is datetime}
+    destination = destination_id(session, values["destination"], values["tenant"])
+    return {**values, **times, "destination": NO_DESTINATION if destination == NOWHERE else destination}
 
 
 def delivery_filter(session: Session, options: Mapping[str, Any]) -> DeliveryFilter:
     """Build a delivery filter from the options."""
-    from redrive.ledger.queries.search import DeliveryFilter
-
     states = None
     if options["state"]:
         states = tuple(_state(word) for text in options["state"] for word in text.split(","))
-    return DeliveryFilter(
-        **common_filter(session, options),
-        dispositions=states,
-        held=options["held"],
-        event_key=options["event_id"],
-        key=options["key"],
-    )
+    return DeliveryFilter(**common_filter(session, options), dispositions=states, held=options["held"])
 
 
 def _state(word: str) -> Disposition:

@@ -11,10 +11,10 @@ from redrive.client.http import Http
 from redrive.client.records import record
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import Key
-from redrive.errors import NotFound
+from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.pauses import Board
-from redrive.ledger.queries.criteria import NOWHERE, Explicit
+from redrive.ledger.queries.criteria import PARAMETERS
 from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
 from redrive.ledger.queries.search import Page
 from redrive.ledger.records import (
@@ -34,7 +34,6 @@ from redrive.ledger.tables.retention import RetentionView
 from redrive.operations.naming import Meant
 
 PAGE = 50
-_SHARED = ("tenant", "scope", "destination", "handler", "event_type", "category", "ambiguous", "redrive")
 
 
 def times(since: int | None, until: int | None) -> dict[str, str | None]:
@@ -42,15 +41,22 @@ def times(since: int | None, until: int | None) -> dict[str, str | None]:
     return {name: None if at is None else iso(at) for name, at in (("since", since), ("until", until))}
 
 
+def _query(filters: DeadFilter | DeliveryFilter) -> dict[str, Any]:
+    """Encode the shared filter parameters. Reject fields that the API lacks, because omitting one would match more."""
+    for name in ("event_types", "hold", "due_at"):
+        if getattr(filters, name, None) is not None:
+            raise InvalidInput(f"the API cannot filter by {name}", param=name, hint="use direct database access")
+    return {one.name: one.encode(value) for one in PARAMETERS if (value := getattr(filters, one.field)) is not None}
+
+
+def delivery_query(filters: DeliveryFilter) -> dict[str, Any]:
+    """Convert a delivery filter to request parameters."""
+    return {**_query(filters), "state": [one.label for one in filters.dispositions or ()], "held": filters.held}
+
+
 def dead_query(filters: DeadFilter) -> dict[str, Any]:
     """Convert a dead letter filter to request parameters."""
-    shared = {name: getattr(filters, name) for name in _SHARED}
-    more = {name: getattr(filters, name) for name in ("cause", "status", "generation")}
-    if isinstance(filters.destination, Explicit):
-        shared["destination"] = NOWHERE
-    if filters.deliveries is not None:
-        more["deliveries"] = list(filters.deliveries)
-    return {**shared, **more, **times(filters.since, filters.until)}
+    return _query(filters) | ({} if filters.deliveries is None else {"deliveries": list(filters.deliveries)})
 
 
 def _none(filters: DeadFilter) -> bool:
@@ -69,15 +75,9 @@ class RemoteOperations:
     ) -> Page[DeliveryView]:
         """Return a page of deliveries, newest first. Pass ``Page.next`` as ``after`` for the next page."""
         chosen = filters or DeliveryFilter()
-        query = {
-            **{name: getattr(chosen, name) for name in _SHARED},
-            **times(chosen.since, chosen.until),
-            "state": [one.label for one in chosen.dispositions or ()],
-            "held": chosen.held,
-            "event_id": chosen.event_key,
-            "key": chosen.key,
-        }
-        page = self._http.get("/deliveries", after=after, limit=limit, **query)
+        if chosen.dispositions is not None and not chosen.dispositions:
+            return Page([], None)
+        page = self._http.get("/deliveries", after=after, limit=limit, **delivery_query(chosen))
         return Page([record(DeliveryView, one) for one in page["items"]], page["next"])
 
     def show(self, delivery_id: str) -> DeliveryView:

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
-from typing import Final, TypeVar
+from enum import Enum
+from typing import Any, Final, TypeVar
 
 from redrive.console.request_context import Asked, Visit
-from redrive.domain.delivery import DeadLetterState
+from redrive.domain.instants import read_past
 from redrive.domain.outcome import Category
-from redrive.domain.values import duration_us, utc_us
 from redrive.errors import InvalidInput
-from redrive.ledger.queries.criteria import NO_DESTINATION, refuse_empty
+from redrive.ledger.queries.criteria import NO_DESTINATION, PARAMETERS, refuse_empty
 from redrive.ledger.queries.criteria import NOWHERE as NOWHERE
 from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
 from redrive.ledger.tables.redrives import RedriveView
@@ -21,39 +21,19 @@ from redrive.ledger.times import iso
 WINDOWS: Final[Mapping[str, str]] = {"1h": "last hour", "3h": "last 3 h", "24h": "last 24 h", "7d": "last 7 days"}
 DOUBTS: Final[Mapping[str, str]] = {"1": "unknown", "0": "known"}
 CATEGORIES: Final = tuple(category.value for category in Category)
-_FIELDS: Final = {
-    "tenant": "tenant",
-    "destination": "destination",
-    "category": "category",
-    "event": "event_type",
-    "handler": "handler",
-    "scope": "scope",
-    "since": "since",
-    "until": "until",
-    "doubt": "ambiguous",
-    "redrive": "redrive",
-}
-"""Query parameter names mapped to filter fields."""
-_EXPRESSIBLE: Final = {*_FIELDS.values(), "state", "doubts_settled", "generations"}
+_RENAMED: Final = {"event_type": "event", "ambiguous": "doubt"}
+_PARAMETERS: Final = {_RENAMED.get(one.name, one.name): one for one in PARAMETERS}
+"""The filter parameters by their names in console URLs."""
+_PROMINENT: Final = ("tenant", "destination", "category", "since", "doubt")
+"""Parameters that the templates lay out themselves. The others appear under "More filters"."""
+_EXPRESSIBLE: Final = {*(one.field for one in PARAMETERS), "state", "doubts_settled", "generations"}
 """Selection fields that a URL can express, that are constant, or that each plan sets again."""
 Filters = TypeVar("Filters", DeadFilter, DeliveryFilter)
 
 
 def past(asked: Asked, name: str, now: int) -> int | None:
     """Parse a parameter such as ``3h`` (ago) or an ISO 8601 time into UTC microseconds."""
-    text = asked.given(name)
-    if text is None:
-        return None
-    if ":" not in text and text.count("-") < 2:
-        return max(0, now - duration_us(text, name))
-    try:
-        return utc_us(datetime.fromisoformat(text), name)
-    except ValueError:
-        raise InvalidInput(
-            f"{name} is not a valid time",
-            param=name,
-            hint="use a duration such as 3h, or a timestamp such as 2026-08-21T03:00Z",
-        ) from None
+    return read_past(asked.given(name), now, name)
 
 
 def between(asked: Asked) -> dict[str, str] | None:
@@ -63,54 +43,68 @@ def between(asked: Asked) -> dict[str, str] | None:
     return {name: text if text.endswith("Z") else f"{text}Z" for name, text in found.items()} or None
 
 
-def destination(visit: Visit) -> str | None:
-    """Return the destination filter in the form stored in the ledger."""
-    text = visit.given("destination")
-    return NO_DESTINATION if text == NOWHERE else text
-
-
-def redrive(visit: Visit) -> str | None:
-    """Return the replay ID to filter by. Raises :class:`NotFound` if it is missing or not visible to the user."""
-    text = visit.given("redrive")
-    return None if text is None else visit.app.plans.show(text, actor=visit.actor).id
-
-
 def check_posted(visit: Visit) -> None:
     """Raise :class:`InvalidInput` for an empty filter value in a bulk action, where it would select everything."""
     posted = {**visit.request.query_params, **visit.form}
-    refuse_empty({name: posted.get(name) for name in (*_FIELDS, "delivery")})
+    refuse_empty({name: posted.get(name) for name in (*_PARAMETERS, "delivery")})
+
+
+def _read(visit: Visit, name: str) -> Any:
+    """Parse one filter parameter. Return None if it is not set."""
+    one, text = _PARAMETERS[name], visit.given(name)
+    if text is None:
+        return None
+    if name == "redrive":
+        return visit.app.plans.show(text, actor=visit.actor).id  # checks access
+    if one.kind is datetime:
+        return read_past(text, visit.now, name)
+    if one.kind is bool:
+        return text != "0"
+    if one.kind is int:
+        if not (text.isdecimal() and len(text) < 19 and int(text) <= one.maximum):
+            raise InvalidInput(f"{name} must be a whole number from 0 to {one.maximum:,}", param=name)
+        return int(text)
+    return NO_DESTINATION if (name, text) == ("destination", NOWHERE) else text
+
+
+def common(visit: Visit) -> dict[str, Any]:
+    """Return the filter arguments shared by deliveries and dead letters, limited to what the user may see."""
+    values = {one.field: _read(visit, name) for name, one in _PARAMETERS.items()}
+    return {**values, "tenant": visit.tenant, "event_types": visit.event_types}
 
 
 def dead_filter(visit: Visit) -> DeadFilter:
-    """Build a dead-letter filter from the request."""
-    return DeadFilter(
-        tenant=visit.tenant,
-        scope=visit.given("scope"),
-        destination=destination(visit),
-        handler=visit.given("handler"),
-        category=visit.given("category"),
-        event_type=visit.given("event"),
-        event_types=visit.event_types,
-        since=past(visit, "since", visit.now),
-        until=past(visit, "until", visit.now),
-        ambiguous=doubt(visit),
-        state=DeadLetterState.OPEN,
-        redrive=redrive(visit),
-    )
+    """Build a filter for open dead letters from the request."""
+    return DeadFilter(**common(visit))
 
 
-def doubt(visit: Visit) -> bool | None:
-    """Parse the ``doubt`` parameter, which filters deliveries by whether they may already have taken effect.
+def more_fields() -> list[dict[str, Any]]:
+    """Describe the form fields under "More filters"."""
+    found = []
+    for name, one in _PARAMETERS.items():
+        choices = [(item.value, item.value) for item in one.kind] if issubclass(one.kind, Enum) else []
+        choices = [("1", "yes"), ("0", "no")] if one.kind is bool else choices
+        example = "3h or 2026-08-21T03:00Z" if one.kind is datetime else None
+        if name not in _PROMINENT:
+            found.append({"name": name, "label": one.label, "choices": choices, "example": example})
+    return found
 
-    Return True to select only those deliveries, False to exclude them, or None for no filter.
-    """
-    text = visit.given("doubt")
-    return None if text is None else text != "0"
+
+def absolute_times(filters: DeadFilter | DeliveryFilter) -> dict[str, str]:
+    """Return a filter's times as query parameters, so that an age such as ``3h`` stops moving."""
+    times = {name: getattr(filters, one.field) for name, one in _PARAMETERS.items() if one.kind is datetime}
+    return {name: iso(at) for name, at in times.items() if at is not None}
+
+
+def cli_options(query: Mapping[str, str]) -> list[str]:
+    """Convert filter parameters to the equivalent CLI options."""
+    given = [(_PARAMETERS[name], text) for name, text in query.items()]
+    return [one.option(text != "0" if one.kind is bool else text) for one, text in given]
 
 
 def query(visit: Visit) -> dict[str, str]:
     """Return the request's filter parameters, for use in links."""
-    return {name: text for name in _FIELDS if (text := visit.given(name)) is not None}
+    return {name: text for name in _PARAMETERS if (text := visit.given(name)) is not None}
 
 
 def as_query(visit: Visit, redrive: RedriveView) -> dict[str, str] | None:
@@ -121,12 +115,10 @@ def as_query(visit: Visit, redrive: RedriveView) -> dict[str, str] | None:
     itself = {"event_types": list(visit.event_types or ())}  # implicit in every request by a restricted user
     if any(value != itself.get(field) for field, value in chosen.items() if field not in _EXPRESSIBLE):
         return None
-    found = {name: chosen[field] for name, field in _FIELDS.items() if field in chosen}
-    found |= {name: iso(found[name]) for name in ("since", "until") if name in found}
-    found |= {"doubt": int(found["doubt"])} if "doubt" in found else {}
-    return {name: str(text) or NOWHERE for name, text in found.items()}
+    found = {name: one.encode(chosen[one.field]) for name, one in _PARAMETERS.items() if one.field in chosen}
+    return {name: str(int(value) if isinstance(value, bool) else value) for name, value in found.items()}
 
 
 def without(filters: Filters, name: str) -> Filters:
     """Return a copy of the filter without the condition for the query parameter ``name``."""
-    return replace(filters, **{_FIELDS[name]: None})
+    return replace(filters, **{_PARAMETERS[name].field: None})

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
@@ -10,8 +9,7 @@ from typing import Any, Final, NamedTuple
 from redrive.doctor.diagnosis import Suspect
 from redrive.doctor.history import Delivery
 from redrive.doctor.rules import Finding, Rule, limit_of
-from redrive.ledger.queries.criteria import CHOOSING
-from redrive.ledger.times import iso
+from redrive.ledger.queries.criteria import PARAMETERS
 
 
 class Target(NamedTuple):
@@ -71,12 +69,5 @@ def chosen_again(selection: Mapping[str, Any]) -> str:
     """Build the command that recreates a plan, or ``dead count`` if options cannot express its selection."""
     if "event_types" in selection:
         return "redrive dead count"
-    words = [_option(name, selection[name]) for name in CHOOSING if name in selection]
+    words = [one.option(one.encode(selection[one.field])) for one in PARAMETERS if one.field in selection]
     return f"redrive plan create {' '.join(words)}" if words else "redrive dead count"
-
-
-def _option(name: str, value: Any) -> str:
-    if name == "ambiguous":
-        return "--ambiguous" if value else "--not-ambiguous"
-    said = iso(value) if name in ("since", "until") else str(value)
-    return f"--{name.replace('_', '-')} {shlex.quote(said)}"

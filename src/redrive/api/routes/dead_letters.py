@@ -9,24 +9,22 @@ from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import says
 from redrive.api.responses import Listed
 from redrive.api.route import Row
-from redrive.api.routes.pagination import After, Limit, Reason, Which, common
+from redrive.api.routes.pagination import After, Limit, Reason, Which, common, with_filters
 from redrive.api.routes.work import decoded
 from redrive.domain.actor import Role
-from redrive.domain.delivery import Cause, DeadLetterState
+from redrive.domain.delivery import DeadLetterState
 from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.errors import Conflict, InvalidInput
-from redrive.ledger.queries.criteria import CHOOSING, DeadFilter
+from redrive.ledger.queries.criteria import PARAMETERS, DeadFilter
 from redrive.ledger.records import DeadCount, DeadLetterView
 from redrive.recovery.preview import Selection
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+@with_filters(DeadFilter)
 class DeadOnes(Which):
     """Filters for dead letters."""
 
-    cause: Annotated[Cause | None, says("Filter by the reason that retries stopped.")] = None
-    status: Annotated[int | None, says("Filter by last HTTP status.", minimum=0, maximum=999)] = None
-    generation: Annotated[int | None, says("Filter by number of earlier replays.", minimum=0, maximum=1000)] = None
     deliveries: Annotated[tuple[DeliveryId, ...], says("Delivery IDs to select.", minItems=1, maxItems=1000)] = ()
 
 
@@ -41,15 +39,7 @@ class DeadWanted(DeadOnes):
 
 def dead_filter(caller: Caller, given: DeadOnes, state: DeadLetterState = DeadLetterState.OPEN) -> DeadFilter:
     """Build a dead letter filter from request parameters."""
-    cause = None if given.cause is None else given.cause.value
-    return DeadFilter(
-        **common(caller, given),
-        cause=cause,
-        state=state,
-        status=given.status,
-        generation=given.generation,
-        deliveries=given.deliveries or None,
-    )
+    return DeadFilter(**common(caller, given), state=state, deliveries=given.deliveries or None)
 
 
 def list_dead_letters(caller: Caller, given: DeadWanted) -> Listed[DeadLetterView]:
@@ -71,7 +61,8 @@ def selection(
 
     Raises :class:`InvalidInput` if there are neither, so that an empty request cannot select every dead letter.
     """
-    said = [name for name in CHOOSING if getattr(given, name) is not None and (name != "tenant" or caller.names_tenant)]
+    names = [one.name for one in PARAMETERS if one.name != "tenant" or caller.names_tenant]
+    said = [name for name in names if getattr(given, name) is not None]
     if given.deliveries:
         if said not in ([], ["tenant"]):
             raise InvalidInput("deliveries cannot be combined with filters other than tenant", param=said[-1])

@@ -10,7 +10,7 @@ from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import Kind, one_of, says
 from redrive.api.responses import Listed
 from redrive.api.route import Row
-from redrive.api.routes.pagination import After, Limit, Reason, Which, common
+from redrive.api.routes.pagination import After, Limit, Reason, Which, common, with_filters
 from redrive.domain.actor import Role
 from redrive.domain.delivery import Disposition
 from redrive.ledger.queries.filters import DeliveryFilter
@@ -21,6 +21,7 @@ State = Annotated[Disposition, Kind(_STATE.schema, _STATE.read)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+@with_filters(DeliveryFilter)
 class Wanted(Which):
     """Filters and pagination for listing deliveries."""
 
@@ -28,21 +29,13 @@ class Wanted(Which):
     held: Annotated[
         bool | None, says("Filter by whether an operator or a disabled destination holds the delivery.")
     ] = None
-    event_id: Annotated[str | None, says("Filter by the ID that the event was published with.")] = None
-    key: Annotated[str | None, says("Filter by idempotency key.")] = None
     after: After = None
     limit: Limit = 50
 
 
 def list_deliveries(caller: Caller, given: Wanted) -> Listed[DeliveryView]:
     """List deliveries, newest first."""
-    filters = DeliveryFilter(
-        **common(caller, given),
-        dispositions=given.state or None,
-        held=given.held,
-        event_key=given.event_id,
-        key=given.key,
-    )
+    filters = DeliveryFilter(**common(caller, given), dispositions=given.state or None, held=given.held)
     operations = caller.app.operations
     page = operations.search(filters, after=operations.begins(given.after), limit=given.limit)
     return Listed(page.items, operations.cursor(page.next))

@@ -4,16 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Annotated, Any, TypeVar
+from datetime import datetime
+from typing import Annotated, Any, Final, TypeVar
 
 from redrive.api.authorization import Caller, EventType, RedriveId, Whose
 from redrive.api.errors import Changed
 from redrive.api.requests import Kind, read_text, says
 from redrive.api.responses import Listed
 from redrive.domain.instants import read_past
-from redrive.domain.outcome import Category
 from redrive.errors import InvalidInput
-from redrive.ledger.queries.criteria import NO_DESTINATION, NOWHERE
+from redrive.ledger.queries.criteria import (
+    NO_DESTINATION,
+    NOWHERE,
+    PARAMETERS,
+    DeadFilter,
+    DeliveryFilter,
+    plain,
+)
 
 T = TypeVar("T")
 Past = Annotated[
@@ -66,37 +73,42 @@ def check_match(caller: Caller, etag: str | None, what: str) -> None:
         )
 
 
+_AUTHORIZED: Final[dict[str, Any]] = {"event_type": EventType | None, "redrive": RedriveId | None}
+"""Filter parameters whose parsers check the caller's access."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Which:
-    """Filters shared by deliveries and dead letters."""
+    """Base of requests that filter deliveries or dead letters. Decorate subclasses with :func:`with_filters`."""
 
     tenant: Whose = None
-    scope: Annotated[str | None, says("Filter by scope label.")] = None
-    destination: Annotated[str | None, says("Filter by destination name or ID. `-` selects jobs without one.")] = None
-    handler: Annotated[str | None, says("Filter by handler name.")] = None
-    event_type: Annotated[EventType | None, says("Filter by event type.")] = None
-    category: Annotated[Category | None, says("Filter by the last outcome's category.")] = None
-    since: Annotated[Past, says("Inclusive start, as a timestamp or a time ago such as `3h`.")] = None
-    until: Annotated[Past, says("Exclusive end, as a timestamp or a time ago such as `3h`.")] = None
-    ambiguous: Annotated[bool | None, says("Filter by whether an attempt may have taken effect unconfirmed.")] = None
-    redrive: Annotated[RedriveId | None, says("Filter by the replay that requeued the delivery.")] = None
+
+
+def with_filters(of: type[DeliveryFilter | DeadFilter]) -> Callable[[type[T]], type[T]]:
+    """Return a decorator that adds a field for each shared filter parameter. Place it below ``@dataclass``."""
+
+    def decorate(request: type[T]) -> type[T]:
+        added = {}
+        for one in PARAMETERS:
+            if not hasattr(request, one.name):
+                kind: Any = _AUTHORIZED.get(one.name, Past if one.kind is datetime else one.kind | None)
+                bounds = {"minimum": 0, "maximum": one.maximum} if one.kind is int else {}
+                added[one.name] = Annotated[kind, says(f"{one.describe(of)}.", **bounds)]
+                setattr(request, one.name, None)
+        request.__annotations__ = {**added, **request.__annotations__}
+        return request
+
+    return decorate
 
 
 def common(caller: Caller, given: Which) -> dict[str, Any]:
-    """Return the filter arguments shared by deliveries and dead letters."""
+    """Return the filter arguments shared by deliveries and dead letters, limited to the caller's event types."""
     types = caller.actor.event_types
+    values = {one.field: plain(getattr(given, one.name)) for one in PARAMETERS}
     return {
-        "tenant": given.tenant,
-        "scope": given.scope,
-        "destination": _destination(caller, given.destination, given.tenant),
-        "handler": given.handler,
-        "event_type": given.event_type,
+        **values,
+        "destination": _destination(caller, values["destination"], given.tenant),
         "event_types": None if types is None else tuple(sorted(types)),
-        "category": None if given.category is None else given.category.value,
-        "since": given.since,
-        "until": given.until,
-        "ambiguous": given.ambiguous,
-        "redrive": given.redrive,
     }
 
 

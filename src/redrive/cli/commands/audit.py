@@ -11,7 +11,7 @@ import typer
 from rich.text import Text
 
 from redrive.cli.command import command
-from redrive.cli.filters import COMMON_FILTERS, After, All, Limit, pages, print_pages
+from redrive.cli.filters import After, All, Limit, filter_option, pages, print_pages
 from redrive.cli.output import plural, safe, utc
 from redrive.cli.session import Session
 from redrive.cli.values import read_file, read_past
@@ -24,22 +24,18 @@ if TYPE_CHECKING:
 group = typer.Typer(help="List, export and verify the audit log.", no_args_is_help=True)
 
 
-def _filter_option(annotation: Any, name: str, text: str, metavar: str = "TEXT") -> Any:
-    return Annotated[annotation, typer.Option(name, help=text, metavar=metavar, rich_help_panel="Filters")]
-
-
 FILTERS: Mapping[str, Any] = {
-    "actor": _filter_option(str | None, "--actor", "Filter by the user who made the change", "NAME"),
-    "action": _filter_option(
+    "actor": filter_option(str | None, "--actor", "Filter by the user who made the change", "NAME"),
+    "action": filter_option(
         str | None, "--action", "Filter by action, such as gate.paused, or by a prefix such as gate", "NAME"
     ),
-    "target": _filter_option(
+    "target": filter_option(
         str | None, "--target", "Filter by the affected destination, tenant, handler or delivery", "NAME"
     ),
-    "text": _filter_option(str | None, "--text", "Search the actor, target and reason for this text"),
-    "source": _filter_option(str | None, "--source", "Filter by source: cli, api, console or library", "NAME"),
-    "since": COMMON_FILTERS["since"],
-    "until": COMMON_FILTERS["until"],
+    "text": filter_option(str | None, "--text", "Search the actor, target and reason for this text"),
+    "source": filter_option(str | None, "--source", "Filter by source: cli, api, console or library", "NAME"),
+    "since": filter_option(str | None, "--since", "Earliest entry: a timestamp, or an age such as 2h", "TIME"),
+    "until": filter_option(str | None, "--until", "Latest entry, exclusive: a timestamp, or an age such as 2h", "TIME"),
 }
 Csv = Annotated[bool, typer.Option("--csv", help="Write CSV instead of JSON Lines")]
 Kept = Annotated[

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 from rich.text import Text
@@ -11,73 +11,38 @@ from rich.text import Text
 from redrive.cli.command import command
 from redrive.cli.commands.delivery import Id, timeline
 from redrive.cli.explain import last
-from redrive.cli.filters import COMMON_FILTERS, After, All, Limit, common_filter, nothing, pages, print_pages, shown
+from redrive.cli.filters import (
+    After,
+    All,
+    Limit,
+    common_filter,
+    filter_option,
+    filter_options,
+    nothing,
+    pages,
+    print_pages,
+    shown,
+)
 from redrive.cli.output import ago, plural, safe, utc
 from redrive.cli.session import Session
 from redrive.domain.delivery import Cause, DeadLetterState
+from redrive.ledger.queries.criteria import DeadFilter
 from redrive.ledger.records import DeadLetterView
 
-if TYPE_CHECKING:
-    from redrive.ledger.queries.search import DeadFilter
-
 group = typer.Typer(help="Inspect, import, discard or correct dead letters (failed deliveries).", no_args_is_help=True)
-_PANEL = "Filters"
 Ids = Annotated[
     list[str] | None, typer.Argument(help="Delivery IDs (dlv_...); omit to select by filters", metavar="[ID]...")
 ]
 FILTERS: Mapping[str, Any] = {
-    **COMMON_FILTERS,
-    "scope": Annotated[
-        str | None,
-        typer.Option(
-            "--scope",
-            "--task",
-            help="Filter by scope, a label within the tenant. For imported messages, this is the task name",
-            metavar="NAME",
-            rich_help_panel=_PANEL,
-        ),
-    ],
-    "cause": Annotated[
-        Cause | None,
-        typer.Option(
-            "--cause",
-            help=f"Filter by the reason for dead-lettering: {', '.join(Cause)}",
-            metavar="CAUSE",
-            rich_help_panel=_PANEL,
-        ),
-    ],
-    "status": Annotated[
-        int | None,
-        typer.Option(
-            "--status", help="Filter by the last HTTP status, such as 404", metavar="N", rich_help_panel=_PANEL
-        ),
-    ],
-    "generation": Annotated[
-        int | None,
-        typer.Option(
-            "--generation", help="Filter by the number of earlier replays", metavar="N", rich_help_panel=_PANEL
-        ),
-    ],
-    "state": Annotated[
-        DeadLetterState | None,
-        typer.Option("--state", help="Filter by dead letter state (default: open)", rich_help_panel=_PANEL),
-    ],
+    **filter_options(DeadFilter),
+    "state": filter_option(DeadLetterState | None, "--state", "Filter by dead letter state (default: open)", None),
 }
 
 
 def dead_filter(session: Session, options: Mapping[str, Any], deliveries: Sequence[str] | None = None) -> DeadFilter:
     """Build a dead letter filter from the options, restricted to ``deliveries`` if given."""
-    from redrive.ledger.queries.search import DeadFilter
-
-    cause = options["cause"]
-    return DeadFilter(
-        **common_filter(session, options),
-        cause=None if cause is None else cause.value,
-        state=options["state"] or DeadLetterState.OPEN,
-        status=options["status"],
-        generation=options["generation"],
-        deliveries=deliveries or None,
-    )
+    state = options["state"] or DeadLetterState.OPEN
+    return DeadFilter(**common_filter(session, options), state=state, deliveries=deliveries or None)
 
 
 def list_(

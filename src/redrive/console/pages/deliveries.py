@@ -132,6 +132,7 @@ def search(visit: Visit) -> Response:
         dropped=dropped if lines or following or q is not None else list(_without(visit, state, query)),
         windows=WINDOWS,
         doubts=DOUBTS,
+        more_fields=choosing.more_fields(),
         categories=CATEGORIES,
         tenants=sorted(visit.actor.tenants or {tenant for tenant, _ in visit.destinations.values()}),
         tenant=visit.tenant,
@@ -278,19 +279,9 @@ def _others(visit: Visit, state: str, after: str | None) -> tuple[Sequence[Line]
 def _filter(visit: Visit, state: str) -> DeliveryFilter:
     """Build a delivery filter from the request and the tab ``state``."""
     return DeliveryFilter(
-        tenant=visit.tenant,
-        scope=visit.given("scope"),
-        destination=choosing.destination(visit),
-        handler=visit.given("handler"),
+        **choosing.common(visit),
         dispositions=_DISPOSITIONS.get(state),
         held=True if state == "held" else None,
-        event_type=visit.given("event"),
-        event_types=visit.event_types,
-        category=visit.given("category"),
-        since=choosing.past(visit, "since", visit.now),
-        until=choosing.past(visit, "until", visit.now),
-        ambiguous=choosing.doubt(visit),
-        redrive=choosing.redrive(visit),
         due_at=visit.now if state == "due" else None,
     )
 

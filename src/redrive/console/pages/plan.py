@@ -13,7 +13,7 @@ from starlette.responses import Response
 from redrive.console import background_queries as late
 from redrive.console import filters as choosing
 from redrive.console.filters import CATEGORIES, DOUBTS, WINDOWS
-from redrive.console.formatting import LEFT_OUT, dated, quoted
+from redrive.console.formatting import LEFT_OUT, dated
 from redrive.console.pages.destinations import trial
 from redrive.console.pages.redrives import checks, twice
 from redrive.console.request_context import Visit
@@ -24,7 +24,6 @@ from redrive.domain.release import CANARY, HALT_PERCENT
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
 from redrive.ledger.records import DeadCount
-from redrive.ledger.times import iso
 from redrive.operations.history import History
 from redrive.recovery.evidence import ORIGIN_DEPTH
 from redrive.recovery.plans import RATE, Pacing
@@ -32,18 +31,6 @@ from redrive.recovery.preview import Selection, Survey
 
 _RESUBMIT_S: Final = 60
 """Seconds during which resubmitting the same form returns the existing plan."""
-_FLAGS: Final = {
-    "tenant": "tenant",
-    "destination": "destination",
-    "category": "category",
-    "event": "event-type",
-    "handler": "handler",
-    "scope": "scope",
-    "since": "since",
-    "until": "until",
-    "redrive": "redrive",
-}
-"""Query parameter names mapped to CLI options."""
 
 
 def selection(visit: Visit) -> Selection:
@@ -166,8 +153,7 @@ def _frozen(visit: Visit, chosen: Selection, query: Mapping[str, str]) -> tuple[
     if chosen.deliveries:
         return chosen, dict(query)
     fixed = replace(chosen.filter, until=chosen.filter.until or visit.now + 1)
-    times = {"since": fixed.since, "until": fixed.until}
-    return replace(chosen, filter=fixed), {**query, **{name: iso(at) for name, at in times.items() if at is not None}}
+    return replace(chosen, filter=fixed), {**query, **choosing.absolute_times(fixed)}
 
 
 def _cache_key(visit: Visit, query: Mapping[str, str]) -> Hashable:
@@ -257,6 +243,7 @@ def _plan(
         checks=[twice(visit, found.groups, looked_at or visit.now), *checks(visit, found, second)],
         windows=WINDOWS,
         doubts=DOUBTS,
+        more_fields=choosing.more_fields(),
         later=bool(found.selected and not now.selected),
         kept=kept[0] if kept and not now.selected else None,
         **_blocked_destination(visit, now),
@@ -312,8 +299,7 @@ def options(visit: Visit, query: Mapping[str, str]) -> list[str]:
     if named.get("destination") in visit.destinations:
         tenant, name = visit.destinations[named["destination"]]
         named = {"tenant": tenant, **named, "destination": name}
-    doubted = {None: [], "0": ["--not-ambiguous"]}.get(query.get("doubt"), ["--ambiguous"])
-    return [f"--{_FLAGS[name]} {quoted(text)}" for name, text in named.items() if name in _FLAGS] + doubted
+    return choosing.cli_options(named)
 
 
 def create(visit: Visit) -> Response:

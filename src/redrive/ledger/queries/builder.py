@@ -21,12 +21,26 @@ from redrive.ledger.queries.filters import (
     Select,
     between,
     brought_back,
+    equal,
+    exists,
     in_doubt,
     keys_between,
+    last_attempt,
     of_types,
+    overlap,
     walk,
 )
-from redrive.ledger.queries.schema import ENDS, compiled, dead_letter, delivery, event, generation, state, worker
+from redrive.ledger.queries.schema import (
+    ENDS,
+    attempt,
+    compiled,
+    dead_letter,
+    delivery,
+    event,
+    generation,
+    state,
+    worker,
+)
 from redrive.ledger.queries.schema import identity as identities
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
@@ -116,7 +130,9 @@ def view_columns(d: Any, s: Any, e: Any, policy: Any, name: Any) -> list[sa.Colu
 
 def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None) -> _Wanted | None:
     d, s = delivery.c, state.c
-    states, events = list[Clause](), list[Clause]()
+    states, events = equal(s, filters, ("generation",)), list[Clause]()
+    if filters.status is not None:
+        states.append(last_attempt(s.seq, attempt.c.status == filters.status))
     if filters.ambiguous is not None:
         doubtful = in_doubt(s.seq)
         states.append(doubtful if filters.ambiguous else ~doubtful)
@@ -134,6 +150,10 @@ def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None) -> _Wanted | No
         states += [s.available_at <= filters.due_at, hold == int(Hold.NONE)]
     if filters.held or filters.hold or filters.due_at is not None:
         dispositions &= {Disposition.WAITING}
+    x = dead_letter.c
+    if letter := equal(x, filters, ("cause",)) + between(x.died_at, filters.dead_since, filters.dead_until):
+        states.append(exists(dead_letter, x.seq == s.seq, x.state != DeadLetterState.REDRIVEN.value, *letter))
+        dispositions &= {Disposition.DEAD}
     if not dispositions:
         return None
     if len(dispositions) < len(Disposition):
@@ -165,8 +185,9 @@ def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None) -> _Wanted | No
             deliveries.append(column == value)
     if filters.redrive is not None:
         deliveries.append(brought_back(filters.redrive, d.seq))
-    low, high = keys_between(tx, d.seq, d.first_queued_at, filters.since, filters.until)
-    deliveries += between(d.first_queued_at, filters.since, filters.until)
+    accepted = overlap((filters.since, filters.until), (filters.accepted_since, filters.accepted_until))
+    low, high = keys_between(tx, d.seq, d.first_queued_at, *accepted)
+    deliveries += between(d.first_queued_at, *accepted)
     bounds = [b for b in (before, high) if b is not None]
     high = min(bounds) if bounds else None
     return _Wanted(start, deliveries, states, events, filters.tenant, filters.destination, low, high)

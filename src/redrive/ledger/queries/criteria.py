@@ -1,13 +1,21 @@
-"""Search filters. They are separate from the queries because importing SQLAlchemy doubles CLI startup time."""
+"""Search filters, and the parameters that expose them in the CLI, the API, the client and the console.
+
+They are separate from the queries because importing SQLAlchemy doubles CLI startup time.
+"""
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, fields
-from typing import Final
+from dataclasses import dataclass
+from datetime import datetime
+from enum import Enum
+from typing import Any, Final
 
-from redrive.domain.delivery import DeadLetterState, Disposition, Hold
+from redrive.domain.delivery import Cause, DeadLetterState, Disposition, Hold
+from redrive.domain.outcome import Category
 from redrive.errors import InvalidInput
+from redrive.ledger.times import iso
 
 
 class Explicit(str):
@@ -22,6 +30,11 @@ NOWHERE: Final = "-"
 """The spelling of :data:`NO_DESTINATION` in selections, options and requests."""
 
 
+def plain(value: Any) -> Any:
+    """Return a parsed parameter as filters store it, with an enumeration member replaced by its value."""
+    return value.value if isinstance(value, Enum) else value
+
+
 def refuse_empty(filters: Mapping[str, object]) -> None:
     """Raise :class:`InvalidInput` if a filter of a state-changing action is blank, or lists a blank value."""
     for name, given in filters.items():
@@ -33,8 +46,20 @@ def refuse_empty(filters: Mapping[str, object]) -> None:
                 raise InvalidInput(f"{name} must not be empty", param=name, hint=hint)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _KeywordFilters:
+    """Keyword-only fields of both filter classes. Add new filters here, so that positional arguments do not move."""
+
+    accepted_since: int | None = None
+    accepted_until: int | None = None
+    """Exclusive upper bound on the enqueue time. ``accepted_since`` is the inclusive lower bound."""
+    dead_since: int | None = None
+    dead_until: int | None = None
+    """Exclusive upper bound on the time of dead-lettering. ``dead_since`` is the inclusive lower bound."""
+
+
 @dataclass(frozen=True, slots=True)
-class DeliveryFilter:
+class DeliveryFilter(_KeywordFilters):
     """Filters for a delivery search. None matches any value. Timestamps are in microseconds UTC."""
 
     tenant: str | None = None
@@ -63,10 +88,15 @@ class DeliveryFilter:
     """ID of a replay (``rdr_...``) that requeued the delivery."""
     due_at: int | None = None
     """Match only waiting deliveries that are not held and are due by this time."""
+    cause: str | None = None
+    """Match only dead deliveries whose retries stopped for this reason."""
+    status: int | None = None
+    """HTTP status of the last attempt."""
+    generation: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class DeadFilter:
+class DeadFilter(_KeywordFilters):
     """Filters for a dead letter search. None matches any value. Timestamps are in microseconds UTC."""
 
     tenant: str | None = None
@@ -90,12 +120,79 @@ class DeadFilter:
     """Event type patterns such as ``order.**``. At least one must match."""
     redrive: str | None = None
     """ID of a replay (``rdr_...``) in which the delivery failed again."""
+    event_key: str | None = None
+    """The event's idempotency key."""
+    key: str | None = None
+    """The delivery's idempotency key."""
 
 
-CHOOSING: Final = tuple(
-    each.name for each in fields(DeadFilter) if each.name not in ("state", "deliveries", "event_types")
+@dataclass(frozen=True, slots=True)
+class Parameter:
+    """The public form of a field that :class:`DeliveryFilter` and :class:`DeadFilter` share."""
+
+    name: str
+    """Name in the API and, with hyphens, in the CLI."""
+    label: str
+    """Form label in the console."""
+    help: str
+    """Description. ``{time}`` stands for the event that ``since`` and ``until`` refer to."""
+    kind: type[Any] = str
+    """``str``, ``bool``, ``int``, ``datetime`` or a string enumeration."""
+    maximum: int = 1000
+    """Largest value of an ``int``."""
+
+    @property
+    def field(self) -> str:
+        """Name of the filter field."""
+        return "event_key" if self.name == "event_id" else self.name
+
+    @property
+    def flag(self) -> str:
+        """Name of the CLI option."""
+        return f"--{self.name.replace('_', '-')}"
+
+    def describe(self, of: type[DeliveryFilter | DeadFilter]) -> str:
+        """Return the help text for a search of deliveries or of dead letters."""
+        text = self.help.format(time="dead-lettered" if of is DeadFilter else "accepted")
+        return f"{text}: a timestamp, or an age such as 2h" if self.kind is datetime else text
+
+    def encode(self, value: Any) -> Any:
+        """Convert a field's value to its form in a request."""
+        if self.name == "destination" and value == NO_DESTINATION:
+            return NOWHERE
+        return iso(value) if self.kind is datetime else value
+
+    def option(self, value: object) -> str:
+        """Format an encoded value as a CLI option, quoted for the shell."""
+        if self.kind is bool:
+            return self.flag if value else f"--not-{self.flag[2:]}"
+        return f"{self.flag} {shlex.quote(str(value))}"
+
+
+PARAMETERS: Final = (
+    Parameter("tenant", "Tenant", "Filter by tenant"),
+    Parameter("scope", "Scope", "Filter by scope: a label within the tenant, or an imported message's task name"),
+    Parameter("destination", "Destination", "Filter by destination name or ID; - selects jobs without one"),
+    Parameter("handler", "Handler", "Filter by handler"),
+    Parameter("event_type", "Event type", "Filter by event type"),
+    Parameter("event_id", "Event ID", "Filter by the event ID that the publisher supplied"),
+    Parameter("key", "Idempotency key", "Filter by idempotency key"),
+    Parameter("category", "Last error", "Filter by the last outcome category, such as handler_error", Category),
+    Parameter("status", "HTTP status", "Filter by the last HTTP status, such as 404", int, maximum=999),
+    Parameter("cause", "Cause", f"Filter by the reason for dead-lettering: {', '.join(Cause)}", Cause),
+    Parameter("ambiguous", "Outcome", "Filter by whether an attempt may have taken effect without confirmation", bool),
+    Parameter("generation", "Earlier replays", "Filter by the number of earlier replays", int),
+    Parameter("redrive", "Replay ID", "Only deliveries sent by this replay (rdr_...)"),
+    Parameter("since", "Since", "Only deliveries {time} at or after this time", datetime),
+    Parameter("until", "Until", "Only deliveries {time} before this time", datetime),
+    Parameter("accepted_since", "Accepted since", "Only deliveries accepted at or after this time", datetime),
+    Parameter("accepted_until", "Accepted before", "Only deliveries accepted before this time", datetime),
+    Parameter("dead_since", "Dead-lettered since", "Only deliveries dead-lettered at or after this time", datetime),
+    Parameter("dead_until", "Dead-lettered before", "Only deliveries dead-lettered before this time", datetime),
 )
-"""Filter fields that select dead letters for an action. CLI options and API parameters use the same names."""
+"""Each row becomes a CLI option, an API and client parameter, and a console field."""
+CHOOSING: Final = tuple(one.field for one in PARAMETERS)
+"""Filter fields that select dead letters for an action."""
 
 
 @dataclass(frozen=True, slots=True)

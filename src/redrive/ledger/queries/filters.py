@@ -47,7 +47,7 @@ def of_types(tx: Tx, event_type: sa.ColumnElement[Any], filters: DeadFilter | De
 def in_doubt(seq: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
     """Build a condition that a delivery's outcome is ambiguous. Mirrors ``redrive.domain.effect.judge``."""
     one, later = attempt.alias("one"), attempt.alias("later")
-    ruled_out = _exists(later, later.c.seq == one.c.seq, later.c.fence > one.c.fence, _has(later, Flag.RULED_OUT))
+    ruled_out = exists(later, later.c.seq == one.c.seq, later.c.fence > one.c.fence, _has(later, Flag.RULED_OUT))
     may_have_acted = sa.or_(
         one.c.outcome == OutcomeKind.UNKNOWN.value,
         sa.and_(one.c.outcome == OutcomeKind.RETRYABLE.value, one.c.category == Category.HANDLER_ERROR.value),
@@ -82,7 +82,7 @@ def brought_back(redrive_id: str, seq: sa.ColumnElement[int], *clauses: Clause) 
     """Build a condition that a replay requeued the delivery, in a generation that matches ``clauses``."""
     g, r = schema.generation, schema.redrive
     number = sa.select(r.c.redrive).where(r.c.redrive_id == redrive_id).scalar_subquery()
-    return _exists(g, g.c.seq == seq, g.c.redrive_item == number, *clauses)
+    return exists(g, g.c.seq == seq, g.c.redrive_item == number, *clauses)
 
 
 def _has(table: Any, flag: Flag) -> sa.ColumnElement[bool]:
@@ -90,7 +90,8 @@ def _has(table: Any, flag: Flag) -> sa.ColumnElement[bool]:
     return found
 
 
-def _exists(table: Any, *clauses: sa.ColumnElement[bool]) -> sa.ColumnElement[bool]:
+def exists(table: Any, *clauses: sa.ColumnElement[bool]) -> sa.ColumnElement[bool]:
+    """Build a condition that ``table`` has a matching row. Other tables in ``clauses`` refer to the outer query."""
     return _one(table, *clauses).exists()
 
 
@@ -106,6 +107,21 @@ def between(column: sa.ColumnElement[Any], since: int | None, until: int | None)
     if until is not None:
         clauses.append(column < until)
     return clauses
+
+
+def overlap(*ranges: tuple[int | None, int | None]) -> tuple[int | None, int | None]:
+    """Return the intersection of (since, until) ranges, in which None means unbounded."""
+    return (
+        max((since for since, _ in ranges if since is not None), default=None),
+        min((until for _, until in ranges if until is not None), default=None),
+    )
+
+
+def last_attempt(seq: sa.ColumnElement[Any], *clauses: Clause) -> Clause:
+    """Build a condition that a delivery's latest completed attempt matches ``clauses``."""
+    later = attempt.alias("later")
+    superseded = exists(later, later.c.seq == attempt.c.seq, later.c.fence > attempt.c.fence)
+    return exists(attempt, attempt.c.seq == seq, *clauses, ~superseded)
 
 
 def walk(columns: Sequence[sa.ColumnElement[Any]], values: Sequence[str], low: int | None, high: int | None) -> Clause:

@@ -28,9 +28,11 @@ from redrive.ledger.queries.filters import (
     between,
     brought_back,
     equal,
+    exists,
     in_doubt,
     keys_between,
     of_types,
+    overlap,
     took_effect,
     walk,
 )
@@ -269,6 +271,12 @@ def _dead_clauses(tx: Tx, filters: DeadFilter, *, counted: bool = False) -> list
     if filters.deliveries is not None:
         wanted = sa.bindparam("seqs", seqs(tx, filters.deliveries), sa.Integer, expanding=True, literal_execute=True)
         clauses.append(c.seq.in_(wanted))
+    d = delivery.c
+    own = equal(d, filters, ("key",)) + between(d.first_queued_at, filters.accepted_since, filters.accepted_until)
+    if filters.event_key is not None:
+        own.append(exists(event, event.c.event_seq == d.event_seq, event.c.event_key == filters.event_key))
+    if own:
+        clauses.append(exists(delivery, d.seq == c.seq, *own))
     if filters.status is not None:
         a = attempt.c
         last = (a.seq == c.seq, a.generation == c.generation, a.ended_at == c.last_at, a.status == filters.status)
@@ -282,7 +290,7 @@ def _dead_clauses(tx: Tx, filters: DeadFilter, *, counted: bool = False) -> list
     if filters.state is not None:
         # Inlined so that the planner can use the partial indexes on open dead letters.
         clauses.append(c.state == sa.literal(filters.state.value, literal_execute=True))
-    when, key = (filters.since, filters.until), c.dead_letter
+    when, key = overlap((filters.since, filters.until), (filters.dead_since, filters.dead_until)), c.dead_letter
     keys = keys_between(tx, key, c.died_at, *when)
     if counted and keys != (None, None) and filters.ambiguous is None:
         clauses.append(_died_between(tx, when, keys))
