@@ -296,11 +296,11 @@ def test_sentences_of_what_waits(folder: Path, local: Receiver) -> None:
     ok("destination", "add", "orders", local.url("/ok"), "--allow-http")
     (held,) = ok("publish", "order.paid", "{}", "--event-id", "1", "-o", "json").json["deliveries"]
     ok("destination", "disable", "orders", "--reason", "x", "-y")
-    assert mentions(sentence(later), "waiting:", "not attempted", "1 of 3", "due at")
+    assert mentions(sentence(later), "waiting:", "not attempted", "scheduled for", "1 of 3")
     assert "(in 59 min" in sentence(later)
     assert "due since" in sentence(due)
-    assert mentions(sentence(due), "no running worker", "'work'", "redrive up")
-    assert mentions(sentence(held), "held:", "orders", "disabled", "0 of 24", at_start=True)
+    assert mentions(sentence(due), "no worker", "redrive up")
+    assert mentions(sentence(held), "held:", "not attempted", "orders", "disabled", at_start=True)
     assert "redrive destination enable orders" in sentence(held)
 
 

@@ -104,7 +104,7 @@ def test_every_face_shows_a_pause(folder: Path) -> None:
     assert shown["paused"] is True
     assert [one["reason"] for one in shown["pauses"]] == ["why not"]
     assert mentions(shown["explanation"], "paused:", "tenant default", "ada")
-    assert "does not expire" in shown["explanation"]
+    assert "not expire" in shown["explanation"]
     facts = ok("delivery", "show", delivery).out
     assert "paused by ada" in facts
     assert "paused" in next(line for line in facts.splitlines() if line.startswith("state"))

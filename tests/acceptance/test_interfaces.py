@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from tests.acceptance.cli_rig import ok
-from tests.acceptance.console_rig import BUSY, HOUR, INVALID, Night, night
+from tests.acceptance.console_rig import BUSY, HOUR, INVALID, UNSURE, Night, night
 
 from redrive.api import Api
 from redrive.client import Client
@@ -84,3 +84,17 @@ def test_client_rejects_a_filter_that_it_cannot_send(here: Night, client: Client
     with pytest.raises(InvalidInput):
         client.letters.discard(Selection(DeadFilter(tenant="acme", event_types=["other.*"])), reason="test data")
     assert len(client.operations.dead().items) == 1
+
+
+def test_every_interface_names_the_operator_who_confirmed_the_effect(here: Night, client: Client) -> None:
+    (delivery,) = here.publish()
+    here.work(UNSURE)
+    page = here.browser("grace").post(f"/deliveries/{delivery}/settle", data={"effect": "applied", "reason": "in log"})
+    for text in (
+        page.text,
+        client.insight.why(delivery).text,
+        ok("dead", "show", delivery).out,
+        client.insight.explain(delivery).effect,
+    ):
+        assert re.search(r"grace\S* confirmed", text)
+        assert not re.search(r"\blate\b|reported success", text)

@@ -187,7 +187,7 @@ def test_one_timeline_for_an_event_a_destination_and_a_redrive(there: Receiver) 
     event = ok(*PAYMENT).json["event"]
     ok("up", "--until-idle")
     comes_next = " ".join(ok("timeline", event).err.split())
-    assert re.search(r"accounting: dead since .* no replay", comes_next)
+    assert re.search(r"accounting: dead: .* no replay", comes_next)
     assert re.search(r"other: delivered .* no action", comes_next)
     there.answers["/hooks"] = 200
     ok("pause", "--destination", "accounting", "--reason", "they deploy")

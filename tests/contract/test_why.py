@@ -300,8 +300,8 @@ def test_what_has_ended_says_how(desk: Desk) -> None:
     desk.attempt(OK)
     ((seq,),) = desk.ask("SELECT seq FROM @delivery_state WHERE disposition = 0")
     desk.cancel(seq)
-    assert why(desk, refused).text.startswith("dead since 2027-01-15 08:00:00.0Z")
-    assert mentions(why(desk, refused).text, "permanent", "1 attempt", "(http_4xx 400); no replay")
+    assert mentions(why(desk, refused).text, "dead", "2027-01-15 08:00:00Z")
+    assert mentions(why(desk, refused).text, "permanent", "1 of 3", "http_400", "no replay")
     assert "attempt 1 of 3" in why(desk, done).text
     assert why(desk, dropped).text.startswith("cancelled by ada ")
     assert [why(desk, d).code for d in (refused, done, dropped)] == ["dead", "delivered", "cancelled"]

@@ -16,8 +16,10 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from redrive.domain.text import plural as plural
 from redrive.errors import RedriveError
-from redrive.ledger.records import Count, distance
+from redrive.ledger.records import Count
+from redrive.ledger.times import ago as ago
 from redrive.ledger.times import utc as utc
 from redrive.logs import JsonFormatter
 
@@ -78,24 +80,9 @@ def safe(text: object) -> str:
     return _UNPRINTABLE.sub(lambda match: match[0].encode("unicode_escape").decode("ascii"), str(text))
 
 
-def ago(us: int, now: int) -> str:
-    """Format a time relative to ``now``: ``3 min ago``, ``in 12 s`` or ``now``."""
-    away = abs(us - now)
-    if away < 1_000_000:
-        return "now"
-    return f"in {distance(away)}" if us > now else f"{distance(away)} ago"
-
-
 def when(us: int, now: int) -> str:
     """Format a time as both relative and absolute: ``3 min ago (2026-08-21 02:00:00Z)``."""
     return f"{ago(us, now)} ({utc(us)})"
-
-
-def plural(count: int, noun: str) -> str:
-    """Format a count with its noun: ``1 attempt``, ``2 deliveries``."""
-    if count == 1:
-        return f"1 {noun}"
-    return f"{count:,} {noun[:-1]}ies" if noun.endswith("y") else f"{count:,} {noun}s"
 
 
 def counted(count: Count, noun: str) -> str:

@@ -13,6 +13,7 @@ from redrive.doctor.entry import Entry, Step
 from redrive.doctor.history import Budget, Delivery, Opened
 from redrive.doctor.rules import Finding, Rule
 from redrive.domain.values import utc_us
+from redrive.insight.explanation import Explanation
 from redrive.insight.why import Because
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import TimelineEntry
@@ -38,6 +39,10 @@ class RemoteInsight:
         """Explain why a target is not progressing. ``target`` is a delivery ID, a destination or a tenant."""
         named = {"destination": destination, "tenant": tenant, "handler": handler, "credential": credential}
         return record(Because, self._http.get("/why", target=target, **named))
+
+    def explain(self, delivery_id: str) -> Explanation:
+        """Explain a delivery's state, its next step and whether it may have taken effect."""
+        return record(Explanation, self._http.get(f"/deliveries/{delivery_id}/explanation"))
 
     def closed(self, found: Sequence[GateView], now: int) -> list[str]:
         """Describe each scope's block or open circuit breaker. The text is empty if it has neither."""

@@ -11,7 +11,9 @@ from typing import Final, NamedTuple
 from redrive.domain.outcome import Category
 from redrive.domain.recovery import LeftOut
 from redrive.domain.release import State
+from redrive.domain.text import plural as plural
 from redrive.domain.units import DAY
+from redrive.insight.explanation import said as said
 from redrive.insight.situation import Does
 from redrive.ledger.records import Count
 from redrive.ledger.times import distance, iso, span
@@ -57,24 +59,8 @@ REDRIVES: Final[Mapping[State, Sign]] = {
     State.EXPIRED: Sign("off", "off", "expired"),
 }
 AWAITS: Final = Sign("todo", "warn", "awaiting approval")
-_FAILURE_TEXT: Final[Mapping[str, str]] = {
-    Category.DNS: "failed DNS resolution",
-    Category.CONNECT: "was unreachable",
-    Category.TLS: "failed the TLS handshake",
-    Category.PROXY: "was unreachable through the proxy",
-    Category.TIMEOUT_UNSENT: "timed out before the request was sent",
-    Category.TIMEOUT_SENT: "did not respond in time",
-    Category.CONNECTION_LOST: "dropped the connection",
-    Category.BAD_RESPONSE: "returned an invalid HTTP response",
-    Category.HANDLER_ERROR: "raised an error",
-    Category.HANDLER_TIMEOUT: "timed out",
-    Category.RETRY_REQUESTED: "requested a retry",
-    Category.WORKER_LOST: "lost its worker",
-    Category.REJECTED: "rejected the delivery permanently",
-    Category.CONFIRM_FAILED: "could not confirm the outcome",
-}
 LEFT_OUT: Final[Mapping[str, tuple[str, str]]] = {
-    LeftOut.APPLIED: ("Already took effect (success was reported late)", "No action needed"),
+    LeftOut.APPLIED: ("Already took effect", "No action needed"),
     LeftOut.IN_DOUBT: ("May have taken effect, so held for review", "Check with the receiver, then include them"),
     LeftOut.ELSEWHERE: ("Already in another replay", "Start or reject that replay"),
     LeftOut.DESTINATION_DISABLED: ("Destination is disabled", "Enable the destination"),
@@ -151,23 +137,9 @@ def number(value: int | Count) -> str:
     return str(value) if isinstance(value, Count) else f"{value:,}"
 
 
-def plural(count: int, noun: str) -> str:
-    """Format a count with its noun: ``1 delivery``, ``2 deliveries``, ``2 replays``."""
-    if count == 1:
-        return f"1 {noun}"
-    return f"{count:,} {noun[:-1]}ies" if re.search("[^aeiou]y$", noun) else f"{count:,} {noun}s"
-
-
 def lasting(us: int) -> str:
     """Format a duration, dropping fractions of a second from 10 seconds up."""
     return span(us if us < 10_000_000 else us - us % 1_000_000)
-
-
-def said(category: str | None, status: int | None = None) -> str:
-    """Describe a failure as a predicate: ``returned 503``, ``did not respond in time``."""
-    if status is not None:
-        return f"returned {status}"
-    return _FAILURE_TEXT.get(category or "", f"failed with {category}")
 
 
 def quoted(text: object) -> str:

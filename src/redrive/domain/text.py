@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import re
 from typing import Final
 
 _MARKS: Final = (
@@ -24,3 +25,10 @@ def as_utf8(data: bytes) -> bytes:
             except UnicodeError:
                 return data
     return data
+
+
+def plural(count: int, noun: str) -> str:
+    """Format a count with its noun: ``1 delivery``, ``2 deliveries``, ``2 replays``."""
+    if count == 1:
+        return f"1 {noun}"
+    return f"{count:,} {noun[:-1]}ies" if re.search("[^aeiou]y$", noun) else f"{count:,} {noun}s"

@@ -7,7 +7,6 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from redrive.domain.delivery import Disposition, Lane, Stage
-from redrive.domain.effect import Verdict
 from redrive.domain.gates import FOREVER, Breaker, Gate, GateKind
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.identity import from_text
@@ -31,10 +30,6 @@ _MAX_AHEAD: Final = 1_000
 _MAX_TENANTS: Final = 200
 _SOON: Final = 1
 """Offset in microseconds that ranks a cause that can end at any moment after those with a known end time."""
-_EFFECTS: Final = {
-    Verdict.IN_DOUBT.value: "; it may still have taken effect",
-    Verdict.APPLIED.value: "; it took effect, but success was reported late",
-}
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,13 +71,13 @@ def relative(us: int, now: int) -> str:
 
 
 def of_delivery(tx: Tx, now: int, seq: int, names: Names) -> tuple[DeliveryView, list[Reason]]:
-    """Return a delivery and at least one reason for its current state."""
+    """Return a delivery and, unless it has finished, at least one reason for its current state."""
     view = timeline.show(tx, seq)
     if view.disposition == Disposition.WAITING.label:
         return view, _waiting(tx, now, seq, view, names)
     if view.disposition == Disposition.LEASED.label:
         return view, [_leased(view, now)]
-    return view, [_ended(tx, now, seq, view)]
+    return view, []
 
 
 # --- limit scopes ------------------------------------------------------------------------------------
@@ -289,35 +284,7 @@ def _leased(view: DeliveryView, now: int) -> Reason:
     return Reason("running", text, since, ends)
 
 
-def _ended(tx: Tx, now: int, seq: int, view: DeliveryView) -> Reason:
-    ended = timeline.attempts(tx, seq)
-    last = ended[-1] if ended else None
-    if view.disposition == Disposition.DEAD.label:
-        letters = tx.rows(sql("dead_letters"), (seq,))
-        _, _, _, cause, category, count, died_at, _ = letters[-1]
-        status = "" if last is None or last.status is None else f" {last.status}"
-        tries = f"{count} attempt{'' if count == 1 else 's'}"
-        effect = _EFFECTS.get(view.effect, "")
-        goes = _planned(tx, now, seq)
-        text = f"dead since {at(died_at, now)}: {cause} after {tries} ({category}{status}){effect}; {goes}"
-        if category == Category.CREDENTIAL_REFUSED:
-            text += f"; {refused(tx, view.destination)}"
-        return Reason("dead", text, died_at)
-    if view.disposition == Disposition.CANCELLED.label:
-        marks = [row for row in tx.rows(sql("transitions"), (seq,)) if row[2] in ("cancelled", "cancel_requested")]
-        if not marks:
-            return Reason("cancelled", "cancelled; no further attempts")
-        when, actor, why = marks[-1][1], marks[-1][6], marks[-1][7]
-        who, because = f" by {actor}" if actor else "", f" ({why})" if why else ""
-        return Reason("cancelled", f"cancelled{who} {at(when, now)}{because}; no further attempts", when)
-    word = "delivered" if view.disposition == Disposition.DELIVERED.label else "finished as no_op (nothing to do)"
-    if last is None:
-        return Reason(view.disposition, f"{word}; no action needed")
-    text = f"{word} {at(last.ended_at, now)} on attempt {last.number} of {view.max_attempts}; no action needed"
-    return Reason(view.disposition, text, last.ended_at)
-
-
-def _planned(tx: Tx, now: int, seq: int) -> str:
+def planned(tx: Tx, now: int, seq: int) -> str:
     """Describe the replay, if any, that includes a dead delivery."""
     for redrive, state, why in tx.rows(sql("redrive_has"), (seq, now)):
         if state == State.HALTED:

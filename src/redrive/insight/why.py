@@ -10,15 +10,18 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from redrive.domain.actor import sees, sees_all
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.outcome import Category
 from redrive.domain.units import MINUTE
 from redrive.domain.values import check_label
 from redrive.errors import InvalidInput, NotFound
-from redrive.insight import capacity
-from redrive.insight.reasons import Reason, at, of_delivery, of_gate, parse
+from redrive.insight import capacity, explanation
+from redrive.insight.explanation import Explanation
+from redrive.insight.reasons import Reason, at, of_delivery, of_gate, parse, planned
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gates
-from redrive.ledger.limits.credentials import sharing
+from redrive.ledger.limits.credentials import refused, sharing
 from redrive.ledger.limits.gate_names import Names, near
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.queries import timeline
@@ -142,6 +145,27 @@ class Insight:
 
         return self._ledger.read_sync(query)
 
+    def explain(self, delivery_id: str, *, actor: str = "library") -> Explanation:
+        """Explain a delivery's state, its next step and whether it may have taken effect.
+
+        Args:
+            delivery_id: Delivery ID (``dlv_...``).
+            actor: User whose permissions apply.
+
+        Raises:
+            NotFound: The delivery does not exist, or the actor may not access it.
+        """
+        estimate = self._ledger.estimate()
+
+        def query(tx: Tx) -> Explanation:
+            seq = timeline.find(tx, delivery_id)
+            known = explanation.load(tx, ledger_now(tx, estimate), seq, sees_all=sees_all(actor))
+            if not sees(actor, known.view.tenant, known.view.event_type):
+                raise timeline.missing(delivery_id)
+            return explanation.describe(known)
+
+        return self._ledger.read_sync(query)
+
     def closed(self, found: Sequence[GateView], now: int) -> list[str]:
         """Describe the receiver rate limiting and circuit breaker state of each limit scope, as read at ``now``."""
 
@@ -243,9 +267,19 @@ def _tenant(tx: Tx, tenant: str) -> Gate:
 # --- building the explanation ------------------------------------------------------------------------
 
 
+def _finished(tx: Tx, now: int, seq: int) -> Reason:
+    """Explain a finished delivery, including the replay that a dead letter is in."""
+    known = explanation.load(tx, now, seq)
+    found = explanation.describe(known)
+    parts = [found.effect, planned(tx, now, seq)] if found.code == "dead" else [found.next_step]
+    if found.code == "dead" and known.view.last_category == Category.CREDENTIAL_REFUSED:
+        parts.append(refused(tx, known.view.destination))
+    return Reason(found.code, "; ".join([found.state, *parts]), found.since_at)
+
+
 def _delivery(tx: Tx, now: int, seq: int) -> Because:
     view, reasons = of_delivery(tx, now, seq, Names(tx))
-    first = reasons[0]
+    first = reasons[0] if reasons else _finished(tx, now, seq)
     return Because(
         "delivery",
         view.id,

@@ -53,3 +53,11 @@ def distance(us: int) -> str:
     """Format a duration in whole seconds, omitting the seconds from ten minutes up."""
     parts = span(us - us % 1_000_000).split(" ")
     return " ".join(parts[:2] if 600_000_000 <= us < 3_600_000_000 else parts)
+
+
+def ago(us: int, now: int) -> str:
+    """Format a time relative to ``now``: ``3 min ago``, ``in 12 s`` or ``now``."""
+    away = abs(us - now)
+    if away < 1_000_000:
+        return "now"
+    return f"in {distance(away)}" if us > now else f"{distance(away)} ago"

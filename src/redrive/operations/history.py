@@ -122,6 +122,8 @@ def _audit_entries(tx: Tx, target: str, actor: str = "library") -> Iterator[Time
         text = f"{change.did} by {entry.actor}" + (f": {entry.reason}" if entry.reason else "")
         text += f" ({change.change})" if change.change else ""
         facts = {"entry": entry.entry, "actor": entry.actor, "reason": entry.reason, "change": change.change}
+        if entry.action == "destination.tested" and isinstance(change.after, dict):
+            facts["ok"] = bool(change.after.get("ok"))
         yield TimelineEntry(entry.at, entry.action, text, facts)
 
 

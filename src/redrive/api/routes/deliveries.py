@@ -13,6 +13,8 @@ from redrive.api.route import Row
 from redrive.api.routes.pagination import After, Limit, Reason, Which, common, with_filters
 from redrive.domain.actor import Role
 from redrive.domain.delivery import Disposition
+from redrive.insight.explanation import Explanation
+from redrive.insight.why import Insight
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry
 
@@ -51,6 +53,11 @@ class OneDelivery:
 def show_delivery(caller: Caller, given: OneDelivery) -> DeliveryView:
     """Get a delivery's current state."""
     return caller.app.operations.show(given.delivery)
+
+
+def explain_delivery(caller: Caller, given: OneDelivery) -> Explanation:
+    """Explain a delivery's state, its next step and whether it may have taken effect."""
+    return Insight(caller.app.ledger).explain(given.delivery, actor=caller.actor)
 
 
 def show_timeline(caller: Caller, given: OneDelivery) -> Listed[TimelineEntry]:
@@ -115,6 +122,7 @@ def release_delivery(caller: Caller, given: Decision) -> DeliveryView:
 ROUTES: Final = (
     Row("GET", "/deliveries", list_deliveries, Role.VIEWER),
     Row("GET", "/deliveries/{delivery}", show_delivery, Role.VIEWER),
+    Row("GET", "/deliveries/{delivery}/explanation", explain_delivery, Role.VIEWER),
     Row("GET", "/deliveries/{delivery}/timeline", show_timeline, Role.VIEWER),
     Row("GET", "/deliveries/{delivery}/attempts", list_attempts, Role.VIEWER),
     Row("GET", "/deliveries/{delivery}/payload", show_payload, Role.OPERATOR),

@@ -10,7 +10,6 @@ from rich.text import Text
 
 from redrive.cli.command import command
 from redrive.cli.commands.delivery import Id, timeline
-from redrive.cli.explain import last
 from redrive.cli.filters import (
     After,
     All,
@@ -26,6 +25,7 @@ from redrive.cli.filters import (
 from redrive.cli.output import ago, plural, safe, utc
 from redrive.cli.session import Session
 from redrive.domain.delivery import Cause, DeadLetterState
+from redrive.insight.explanation import last_result
 from redrive.ledger.queries.criteria import DeadFilter
 from redrive.ledger.records import DeadLetterView
 
@@ -80,7 +80,7 @@ def _table(session: Session, items: list[DeadLetterView], names: Mapping[str, st
             task = item.scope if item.cause == Cause.IMPORTED else None
             route = f"{task or item.event_type or item.handler}" + (f" → {to}" if to else "")
             what = Text(item.delivery).append(f"\n{safe(route)}", style="dim")
-            why = Text(item.cause, style="red").append(f"\n{safe(last(item))}", style="dim")
+            why = Text(item.cause, style="red").append(f"\n{safe(last_result(item))}", style="dim")
             stamp = Text(ago(item.died_at, now)).append(f"\n{utc(item.died_at)}", style="dim")
             rows.append((what, why, item.effect.replace("_", " "), str(item.attempts), stamp))
         out.table(("DELIVERY", "CAUSE", "EFFECT", "TRIES", "FAILED"), rows, right=("TRIES",))

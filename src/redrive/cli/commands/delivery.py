@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Annotated, Any
 
@@ -10,7 +9,7 @@ import typer
 from rich.text import Text
 
 from redrive.cli.command import Reason, Yes, check_reason, command
-from redrive.cli.explain import Known, entry_line, explain, last
+from redrive.cli.explain import entry_line
 from redrive.cli.filters import (
     LIST_FILTERS,
     After,
@@ -27,7 +26,7 @@ from redrive.cli.output import ago, safe, utc, when
 from redrive.cli.session import Session
 from redrive.cli.values import read_seconds
 from redrive.domain.effect import Verdict
-from redrive.errors import Forbidden
+from redrive.insight.explanation import last_result
 from redrive.ledger.limits.pauses import Board
 from redrive.ledger.records import DeliveryView
 
@@ -108,7 +107,7 @@ def _table(session: Session, items: list[DeliveryView], names: Mapping[str, str]
 def _last(view: DeliveryView) -> str:
     """Describe the last outcome, noting if a dead-lettered delivery may have taken effect."""
     doubt = ", may have taken effect" if view.disposition == "dead" and view.effect == Verdict.IN_DOUBT else ""
-    return f"{last(view)}{doubt}" if view.last_category else ""
+    return f"{last_result(view)}{doubt}" if view.last_category else ""
 
 
 def _state_label(view: DeliveryView, *, paused: bool) -> str:
@@ -144,28 +143,6 @@ def _moment(view: DeliveryView) -> tuple[str, int]:
     return "accepted", view.first_queued_at
 
 
-def known(session: Session, delivery: str) -> Known:
-    """Load the data needed to explain a delivery."""
-    operations = session.operations
-    view = operations.show(delivery)
-    served = None
-    if view.disposition == "waiting":
-        with contextlib.suppress(Forbidden):  # An API token may lack access to the status of all workers.
-            missing = {(item.handler, item.envelope_version) for item in operations.status().unclaimed}
-            served = (view.handler, view.envelope_version) not in missing
-    return Known(
-        view,
-        operations.attempts(delivery),
-        operations.timeline(delivery),
-        operations.destination_names(),
-        session.now(),
-        served,
-        operations.pausing.board().over(view.handler, view.destination, view.tenant)
-        if view.disposition == "waiting"
-        else (),
-    )
-
-
 def show(
     session: Session,
     delivery: Id,
@@ -175,27 +152,30 @@ def show(
     if payload:
         _payload(session, delivery)
         return 0
-    facts = known(session, delivery)
-    view, now = facts.view, facts.now
+    operations, now = session.operations, session.now()
+    view, names = operations.show(delivery), operations.destination_names()
+    explanation = str(session.insight.explain(delivery))
+    waiting = view.disposition == "waiting"
+    pauses = operations.pausing.board().over(view.handler, view.destination, view.tenant) if waiting else ()
     if not session.out.is_table:
-        paused = [pause.as_dict() for pause in facts.paused]
-        shown = {**named(view.as_dict(), facts.names), "paused": bool(paused), "pauses": paused}
-        session.out.document({**shown, "explanation": explain(facts)})
+        paused = [pause.as_dict() for pause in pauses]
+        shown = {**named(view.as_dict(), names), "paused": bool(paused), "pauses": paused}
+        session.out.document({**shown, "explanation": explanation})
         return 0
-    session.out.line(explain(facts))
+    session.out.line(explanation)
     pairs: list[tuple[str, Any]] = [
         ("delivery", view.id),
-        ("state", session.out.mark(_state_label(view, paused=bool(facts.paused)))),
+        ("state", session.out.mark(_state_label(view, paused=bool(pauses)))),
         ("handler", view.handler),
         ("tenant", view.tenant + (f" / {view.scope}" if view.scope else "")),
-        ("destination", facts.names.get(view.destination, view.destination) or "-"),
+        ("destination", names.get(view.destination, view.destination) or "-"),
         ("event" if view.event_id else "key", f"{view.event_type} {view.event_key}" if view.event_id else view.key),
         ("generation", str(view.generation)),
         ("attempts", f"{view.attempt} of {view.max_attempts}"),
         ("accepted", when(view.first_queued_at, now)),
         ("due", when(view.available_at, now) if view.disposition == "waiting" else "-"),
         ("deadline", when(view.deadline_at, now)),
-        ("last", last(view)),
+        ("last", last_result(view)),
         ("effect", view.effect.replace("_", " ")),
         ("content type", view.content_type),
     ]
@@ -221,19 +201,20 @@ def _payload(session: Session, delivery: str) -> None:
 
 def timeline(session: Session, delivery: Id) -> int | None:
     """Show a delivery's state, next step and full history."""
-    facts = known(session, delivery)
-    out = session.out
+    operations, out, now = session.operations, session.out, session.now()
+    view, history, names = operations.show(delivery), operations.timeline(delivery), operations.destination_names()
+    explanation = str(session.insight.explain(delivery))
     if not out.is_table:
-        entries = [entry.as_dict() for entry in facts.entries]
+        entries = [entry.as_dict() for entry in history]
         if out.mode == "jsonl":
             out.records(entries)
         else:
-            shown = {"delivery": named(facts.view.as_dict(), facts.names), "explanation": explain(facts)}
+            shown = {"delivery": named(view.as_dict(), names), "explanation": explanation}
             out.document({**shown, "entries": entries})
         return 0
-    out.line(explain(facts), style="bold")
-    out.line(f"{facts.view.id}  {_route(facts.view, facts.names)}  tenant {facts.view.tenant}", style="dim")
-    out.table(("WHEN (UTC)", "", "WHAT"), [entry_line(entry, facts.now) for entry in facts.entries])
+    out.line(explanation, style="bold")
+    out.line(f"{view.id}  {_route(view, names)}  tenant {view.tenant}", style="dim")
+    out.table(("WHEN (UTC)", "", "WHAT"), [entry_line(entry, now) for entry in history])
     return 0
 
 

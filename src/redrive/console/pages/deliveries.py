@@ -19,6 +19,7 @@ from redrive.domain.effect import Verdict
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.bounded_queries import Glance
+from redrive.insight.explanation import last_result
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.records import NONE, Count, DeadLetterView, DeliveryView
 
@@ -294,7 +295,7 @@ def _letter(visit: Visit, one: DeadLetterView) -> Line:
         to=visit.called(one.destination),
         scope=one.scope,
         attempts=str(one.attempts),
-        reason=" ".join(str(part) for part in (one.category, one.last_status, one.last_error) if part),
+        reason=last_result(one),
         in_doubt=one.effect == Verdict.IN_DOUBT,
         word="failed",
         at=one.died_at,
@@ -316,9 +317,7 @@ def _delivery(visit: Visit, one: DeliveryView) -> Line:
         to=visit.called(one.destination),
         scope=one.scope,
         attempts=f"{one.attempt} of {one.max_attempts}",
-        reason=None
-        if one.last_category is None
-        else one.last_category + (f" {one.last_error}" if one.last_error else ""),
+        reason=None if one.last_category is None else last_result(one),
         in_doubt=one.effect == Verdict.IN_DOUBT,
         word=word,
         at=at,

@@ -9,7 +9,7 @@ from starlette.responses import Response
 
 from redrive.console.charts import bars, lines
 from redrive.console.formatting import clock, dated, minute, plural, said, sentence, tries_again
-from redrive.console.pages.home import Headline, link, reason, sign, waiting
+from redrive.console.pages.home import Headline, failure, link, reason, sign, waiting
 from redrive.console.request_context import Visit
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.values import check_reason, duration_us
@@ -94,7 +94,7 @@ def show(visit: Visit) -> Response:
     tested = next((one for one in done if one.kind == "destination.tested"), None)
     showed = trial(done, standing.since_at or 0)
     mark = standing.since_at if standing.does else None
-    happened = reason(standing).partition(" since ")[0] if standing.does >= Does.BREAKER else sign(standing).word
+    happened = failure(standing) if standing.does >= Does.BREAKER else sign(standing).word
     return visit.page(
         "destination.html",
         "destinations",
@@ -152,7 +152,7 @@ def trial(done: Iterable[TimelineEntry], since: int) -> Trial:
 
 
 def _succeeded(tested: TimelineEntry) -> bool:
-    return str(tested.facts["change"]).startswith("succeeded")
+    return bool(tested.facts.get("ok"))
 
 
 def _history_row(visit: Visit, standing: Standing, one: TimelineEntry) -> tuple[int, str, str, str]:

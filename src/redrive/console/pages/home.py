@@ -106,6 +106,7 @@ def show(visit: Visit) -> Response:
         windows=WINDOWS,
         sign=sign,
         link=link,
+        failure=failure(worst) if worst is not None else "",
         why=reason(worst) if worst is not None else "",
         matter=matter(worst) if worst is not None else "",
         last=_last(visit, found),
@@ -173,6 +174,12 @@ def matter(standing: Standing) -> str:
     if seen is None or seen.category is None:
         return ""
     return "’s URL" if seen.status == HTTPStatus.NOT_FOUND else _CHECK_HINTS.get(seen.category, "")
+
+
+def failure(standing: Standing) -> str:
+    """Describe a destination's latest failure: ``returned 401``."""
+    seen = standing.answers
+    return "" if seen is None or seen.category is None else said(seen.category, seen.status)
 
 
 def reason(standing: Standing) -> str:

@@ -81,6 +81,11 @@ def timeline(tx: Tx, seq: int, *, counted: bool = True) -> list[TimelineEntry]:
     return _Timeline(tx, seq, counted=counted).entries()
 
 
+def result_text(category: str, status: int | None, error: str | None) -> str:
+    """Format an attempt's result: ``http_5xx, 503`` or ``handler_error (KeyError)``."""
+    return category + ("" if status is None else f", {status}") + ("" if error is None else f" ({error})")
+
+
 class _Timeline:
     def __init__(self, tx: Tx, seq: int, *, counted: bool) -> None:
         self.tx, self.seq, self.counted = tx, seq, counted
@@ -184,8 +189,7 @@ class _Timeline:
         self.add(a.started_at, "reserved", f"{what} started{by}", rank=0, attempt=a.id, worker=a.worker, **common)
         notes = [_FLAG_TEXT.get(flag, flag) for flag in a.flags]
         said = f" ({', '.join(notes)})" if notes else ""
-        detail = f"{a.category}, {a.status}" if a.status is not None else a.category
-        detail += f" ({a.error})" if a.error is not None else ""
+        detail = result_text(a.category, a.status, a.error)
         self.add(
             a.ended_at,
             "attempt",
