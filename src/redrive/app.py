@@ -25,9 +25,12 @@ if TYPE_CHECKING:
     from redrive.bridge.settings import QueueSettings
     from redrive.cleanup.policy import RetentionPolicy
     from redrive.cleanup.sweeps import Sweeps
+    from redrive.doctor.diagnosis import Diagnosis
     from redrive.domain.gates import Gate, Limit
     from redrive.domain.schedule import Schedule
+    from redrive.insight.why import Insight
     from redrive.operations.audit import Audit
+    from redrive.operations.history import History
     from redrive.operations.limits import Limits
     from redrive.operations.operator_api import Operations
     from redrive.recovery.dead_letters import Letters
@@ -185,6 +188,26 @@ class Redrive(QueueRegistry):
         from redrive.operations.audit import Audit
 
         return Audit(self.ledger)
+
+    @property
+    def insight(self) -> Insight:
+        """Explanations of deliveries and blocked work, and worker statistics."""
+        from redrive.insight.why import Insight
+
+        return Insight(self.ledger)
+
+    @property
+    def history(self) -> History:
+        """Timelines of events, destinations and replays."""
+        from redrive.operations.history import History
+
+        return History(self.ledger)
+
+    def examine(self) -> Diagnosis:
+        """Search the ledger for endless retry loops, as ``redrive doctor`` does."""
+        from redrive.doctor.ledger import examine_ledger
+
+        return examine_ledger(self.ledger)
 
     def metrics(self) -> str:
         """Return metrics for all workers in the Prometheus text format. Blocks while querying the ledger.

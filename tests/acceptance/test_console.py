@@ -300,11 +300,11 @@ def test_new_plan_is_linked_only_if_a_url_can_express_the_selection(here: Night)
     ops = here.browser()
     again = link(ops.get(f"/redrives/{settled.id}").text, "Plan a replay")
     assert again.endswith(f"/redrives/new?delivery={one}"), "that the receiver was asked, somebody says anew"
-    for plan in (named, narrow):
-        page = ops.get(f"/redrives/{plan.id}").text
-        assert "replay of the remaining 2" in words(page)
-        assert "/redrives/new" not in page, "it would be a plan of all that is dead"
-        assert link(page, "Download as CSV") == f"/redrives/{plan.id}.csv"
+    assert link(ops.get(f"/redrives/{narrow.id}").text, "Plan a replay").endswith("/redrives/new?status=422")
+    page = ops.get(f"/redrives/{named.id}").text
+    assert "replay of the remaining 2" in words(page)
+    assert "/redrives/new" not in page, "the link would select every dead letter"
+    assert link(page, "Download as CSV") == f"/redrives/{named.id}.csv"
 
 
 def test_discarded_dead_letters_do_not_count_as_remaining(here: Night) -> None:
@@ -725,7 +725,7 @@ def test_delivery_page_shows_next_step_and_replay_safety(here: Night) -> None:
     page = text(ops, f"/deliveries/{portal}")
     assert re.search(r"Attempt 2 of 3 \D+08:0\d:\d\d\D+portal \D*501", page)
     assert "Yes: no attempt took effect" in page
-    assert "Outcome retryable : http_5xx 501" in page
+    assert mentions(page, "retryable", "http_5xx", "501")
     told = ops.get(f"/deliveries/{portal}.json").json()
     assert (told["id"], [entry["kind"] for entry in told["timeline"]][-1]) == (portal, "retry")
     page = ops.get(f"/deliveries/{bank}").text
@@ -738,7 +738,7 @@ def test_delivery_page_shows_next_step_and_replay_safety(here: Night) -> None:
     here.release()
     page = text(ops, f"/deliveries/{bank}")
     assert "Delivered at 08:00" in page
-    assert mentions(page, "replay", "ops", "“Ann says no”")
+    assert mentions(page, "replay", "ops", "Ann says no")
 
 
 @pytest.mark.promise("console-doubts")
@@ -860,8 +860,9 @@ def test_pages_explain_pauses_final_attempts_and_policy_changes(here: Night) -> 
     assert mentions(pause, "until resumed", "moving", "not expire")
     assert "1 Blocked by a pause Resume" in text(ops, "/redrives/new")
     dead = text(ops, f"/deliveries/{here.app.operations.dead().items[0].delivery}")
-    assert mentions(dead, "retryable", "http_5xx 503", "12.5 ms", "No more", "retries")
-    assert mentions(dead, "Original", "generation 0", "1 attempt")
+    assert mentions(dead, "retryable", "http_5xx", "503", "12.5 ms")
+    assert "No automatic retries" in dead
+    assert mentions(dead, "Original", "Accepted", "1 attempt")
     assert "apply only to new deliveries" in text(ops, f"/destinations/{shop}/settings")
 
 

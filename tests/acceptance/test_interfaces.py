@@ -22,7 +22,7 @@ from redrive.recovery.preview import Selection
 
 @pytest.fixture
 def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Night]:
-    with night(tmp_path) as made:
+    with night(tmp_path / "ledger.db") as made:
         monkeypatch.setenv("REDRIVE_LEDGER", made.desk.url)
         monkeypatch.setenv("REDRIVE_ENVIRONMENT", "test")
         made.destination("crm")

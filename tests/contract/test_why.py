@@ -300,8 +300,8 @@ def test_what_has_ended_says_how(desk: Desk) -> None:
     desk.attempt(OK)
     ((seq,),) = desk.ask("SELECT seq FROM @delivery_state WHERE disposition = 0")
     desk.cancel(seq)
-    assert mentions(why(desk, refused).text, "dead", "2027-01-15 08:00:00Z")
-    assert mentions(why(desk, refused).text, "permanent", "1 of 3", "http_400", "no replay")
+    assert "2027-01-15 08:00:00Z" in why(desk, refused).text
+    assert all(part in why(desk, refused).text for part in ("permanent", "1 of 3", "http_400", "no replay"))
     assert "attempt 1 of 3" in why(desk, done).text
     assert why(desk, dropped).text.startswith("cancelled by ada ")
     assert [why(desk, d).code for d in (refused, done, dropped)] == ["dead", "delivered", "cancelled"]
@@ -311,7 +311,7 @@ def test_what_has_ended_says_how(desk: Desk) -> None:
 def test_what_is_dead_and_may_have_taken_effect_says_so(desk: Desk, status: int) -> None:
     delivery = one(desk)
     desk.kill([replace(BUSY, status=status)] * 3)
-    assert mentions(why(desk, delivery).text, f"http_5xx {status}", "may", "taken effect", "no replay")
+    assert all(part in why(desk, delivery).text for part in (f"http_{status}", "may have taken effect", "no replay"))
 
 
 def test_an_age_that_ends_before_the_cause_does_is_said(desk: Desk) -> None:

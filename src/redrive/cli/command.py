@@ -18,7 +18,7 @@ from typer.core import TyperCommand, TyperGroup
 
 from redrive.cli.output import Mode, Output
 from redrive.cli.session import Session
-from redrive.errors import ConfigError, InvalidInput, RedriveError
+from redrive.errors import InvalidInput, RedriveError
 from redrive.ledger.queries.criteria import PARAMETERS, refuse_empty
 
 INTERRUPTED: Final = 130
@@ -157,8 +157,6 @@ GLOBAL: Final[Mapping[str, Any]] = {
     ),
     "no_input": _global_option(bool, "--no-input", text="Fail instead of prompting for confirmation"),
 }
-REMOTE: Final = ("redrive.client.", "redrive.cli.remote")
-_NOT_REMOTE: Final = "run it with a database URL: --ledger sqlite:///... or postgresql://..."
 UNWRITABLE: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
 _FALSY: Final = {"quiet": False, "verbose": 0, "no_input": False}
 ALWAYS: Final = ("ledger", "environment", "app")
@@ -364,9 +362,6 @@ def _run(ctx: typer.Context, session: Session, function: Callable[[], int | None
             return unexpected(out, exc)
         return unwritten(out, exc)
     except Exception as exc:
-        if isinstance(exc, AttributeError) and type(exc.obj).__module__.startswith(REMOTE):
-            out.error(ConfigError("this command needs direct database access", param="ledger", hint=_NOT_REMOTE))
-            return ConfigError.exit_status
         return unexpected(out, exc)
     return status
 

@@ -120,7 +120,7 @@ def destination_id(session: Session, name: str | None, tenant: str | None) -> st
     """Resolve a webhook destination's name to its ID. Other names, such as job destinations, are returned as is."""
     if name is None or name.startswith("dst_"):
         return name
-    found = [item for item in session.app().destinations.list(tenant=tenant) if item.name == name]
+    found = [item for item in session.backend().destinations.list(tenant=tenant) if item.name == name]
     if len(found) > 1:
         tenants = ", ".join(sorted(item.tenant for item in found))
         raise InvalidInput(

@@ -7,7 +7,7 @@ import sys
 import traceback
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final
 
 from redrive.cli.output import Mode, Output
 from redrive.config.settings import Settings, load
@@ -17,10 +17,7 @@ from redrive.errors import ConfigError
 if TYPE_CHECKING:
     from redrive.app import Redrive
     from redrive.cli.remote import RemoteApp
-    from redrive.doctor.diagnosis import Diagnosis
-    from redrive.insight.why import Insight
-    from redrive.operations.history import History
-    from redrive.operations.operator_api import Operations
+    from redrive.client.protocols import Backend, OperationsProtocol
 
 _ADDRESSES: Final = ("allowed_private", "allowed_ports", "allow_http")
 
@@ -67,21 +64,18 @@ class Session:
         return Actor(self.settings.actor, Role.ADMIN, "cli")
 
     def app(self, *, handlers: bool = False) -> Redrive:
-        """Return the application, creating it on first use.
+        """Return the application, for commands that need direct database access. Others use :meth:`backend`.
 
         The configured application is imported only if ``handlers`` is true or the settings leave the ledger,
         environment or address policy unset. Raises :class:`ConfigError` if the application and the settings name
-        different ledgers or environments.
+        different ledgers or environments, or if the ledger URL points to an API server.
         """
         if self._app is not None:
             return self._app
         settings = self.settings
-        if settings.ledger.startswith(("http://", "https://")):
-            from redrive.cli.remote import RemoteApp
-
-            self._remote = RemoteApp(settings)
-            self._app = cast("Redrive", self._remote)  # Using a missing attribute is reported as a configuration error.
-            return self._app
+        if self._is_remote:
+            hint = "run it with a database URL: --ledger sqlite:///... or postgresql://..."
+            raise ConfigError("this command needs direct database access", param="ledger", hint=hint)
         from redrive.app import Redrive
 
         needed = handlers or not all(map(settings.is_set, ("ledger", "environment", *_ADDRESSES)))
@@ -131,41 +125,32 @@ class Session:
         return app
 
     @property
-    def operations(self) -> Operations:
-        """The operator API of the ledger."""
-        return self.app().operations
+    def _is_remote(self) -> bool:
+        return self.settings.ledger.startswith(("http://", "https://"))
 
     @property
     def far(self) -> RemoteApp | None:
-        """The remote application if the ledger URL points to an API server, otherwise None."""
-        self.app()
+        """The API client if the ledger URL points to an API server, otherwise None."""
+        if self._remote is None and self._is_remote:
+            from redrive.cli.remote import RemoteApp
+
+            self._remote = RemoteApp(self.settings)
         return self._remote
 
+    def app_or_client(self, *, handlers: bool = False) -> Redrive | RemoteApp:
+        """Return the backend with its concrete type, for settings that the shared protocol does not include."""
+        return self.far or self.app(handlers=handlers)
+
+    def backend(self, *, handlers: bool = False) -> Backend:
+        """Return the application or the API client. The return type makes mypy check both against the protocol."""
+        if self.far is not None:
+            return self.far
+        return self.app(handlers=handlers)
+
     @property
-    def insight(self) -> Insight:
-        """Queries for the causes of blocked work and for worker statistics."""
-        if self.far is not None:
-            return cast("Insight", self.far.insight)
-        from redrive.insight.why import Insight
-
-        return Insight(self.app().ledger)
-
-    @property
-    def history(self) -> History:
-        """Queries for the timelines of events, destinations and replays."""
-        if self.far is not None:
-            return cast("History", self.far.history)
-        from redrive.operations.history import History
-
-        return History(self.app().ledger)
-
-    def examine(self) -> Diagnosis:
-        """Search the ledger for endless retry loops."""
-        if self.far is not None:
-            return self.far.examine()
-        from redrive.doctor.ledger import examine_ledger
-
-        return examine_ledger(self.app().ledger)
+    def operations(self) -> OperationsProtocol:
+        """The operator API of the ledger."""
+        return self.backend().operations
 
     @property
     def drain_s(self) -> float:
@@ -174,12 +159,12 @@ class Session:
 
     def now(self) -> int:
         """Return the current ledger time in microseconds."""
-        return self.app().ledger.estimate()
+        return self.app_or_client().ledger.estimate()
 
     def close(self) -> None:
         """Close the ledger."""
-        if self._app is not None:
-            self._app.close()
+        if (opened := self._remote or self._app) is not None:
+            opened.close()
 
     def load_app(self, name: str) -> Redrive:
         """Import ``module:attribute`` with the working directory on the path, as ``python -m`` would."""

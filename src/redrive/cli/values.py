@@ -99,7 +99,7 @@ def _names(what: str) -> list[str]:
     try:
         if what == "handlers":
             return sorted(session.app(handlers=True).job_handlers)
-        return sorted({found.name for found in session.app().destinations.list()})
+        return sorted({found.name for found in session.backend().destinations.list()})
     except Exception:
         return []  # Shell completion cannot display errors.
     finally:

@@ -117,7 +117,7 @@ def load(tx: Tx, now: int, seq: int, *, sees_all: bool = True) -> Known:
         reasons = [one for one in reasons if one.code not in _OF_OTHERS]
         reasons = [replace(one, text="") if one.code in _SHARED else one for one in reasons]
     found = [] if runs_user_code(view.handler) else tx.rows(sql("why_destination"), (view.destination,))
-    names = {view.destination: row[1] for row in found}
+    names = {view.destination: found[0][1]} if found else {}
     return Known(view, timeline.attempts(tx, seq), timeline.timeline(tx, seq, counted=sees_all), names, now, reasons)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -122,8 +123,8 @@ def _audit_entries(tx: Tx, target: str, actor: str = "library") -> Iterator[Time
         text = f"{change.did} by {entry.actor}" + (f": {entry.reason}" if entry.reason else "")
         text += f" ({change.change})" if change.change else ""
         facts = {"entry": entry.entry, "actor": entry.actor, "reason": entry.reason, "change": change.change}
-        if entry.action == "destination.tested" and isinstance(change.after, dict):
-            facts["ok"] = bool(change.after.get("ok"))
+        if entry.action == "destination.tested":
+            facts["ok"] = bool(json.loads(entry.after or "{}").get("ok"))
         yield TimelineEntry(entry.at, entry.action, text, facts)
 
 

@@ -14,7 +14,6 @@ from redrive.api.routes.pagination import After, Limit, Reason, Which, common, w
 from redrive.domain.actor import Role
 from redrive.domain.delivery import Disposition
 from redrive.insight.explanation import Explanation
-from redrive.insight.why import Insight
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry
 
@@ -57,7 +56,7 @@ def show_delivery(caller: Caller, given: OneDelivery) -> DeliveryView:
 
 def explain_delivery(caller: Caller, given: OneDelivery) -> Explanation:
     """Explain a delivery's state, its next step and whether it may have taken effect."""
-    return Insight(caller.app.ledger).explain(given.delivery, actor=caller.actor)
+    return caller.app.insight.explain(given.delivery, actor=caller.actor)
 
 
 def show_timeline(caller: Caller, given: OneDelivery) -> Listed[TimelineEntry]:

@@ -66,7 +66,7 @@ def list_(
 
     Example: redrive audit list --action gate.paused --since 7d
     """
-    audit, filters = session.app().audit, _filter(session, options)
+    audit, filters = session.backend().audit, _filter(session, options)
     found = pages(lambda cursor, count: audit.list(filters, after=cursor, limit=count), after, limit, every=every)
     if session.out.is_table:
         print_pages(session, found, lambda items: _table(session, items), lambda: "no entry matches")

@@ -49,7 +49,7 @@ def discard(
         what="discard",
         example="dead discard dlv_... --reason 'test data'",
     )
-    letters = session.app().letters
+    letters = session.backend().letters
     seen = letters.look(chosen, actor=session.actor)
     closed, applied = 0, resolved is Resolved.APPLIED
     if seen.count:
@@ -82,7 +82,7 @@ def correct(
     delivery's destination.
     """
     check_reason(reason)
-    app = session.app()
+    app = session.app_or_client()
     dead_one = session.operations.show(delivery)
     body: Any = read_event(payload, app.max_payload_bytes, dead_one.content_type)
     if dead_one.event_type is None:

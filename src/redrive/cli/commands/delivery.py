@@ -154,7 +154,7 @@ def show(
         return 0
     operations, now = session.operations, session.now()
     view, names = operations.show(delivery), operations.destination_names()
-    explanation = str(session.insight.explain(delivery))
+    explanation = str(session.backend().insight.explain(delivery))
     waiting = view.disposition == "waiting"
     pauses = operations.pausing.board().over(view.handler, view.destination, view.tenant) if waiting else ()
     if not session.out.is_table:
@@ -203,7 +203,7 @@ def timeline(session: Session, delivery: Id) -> int | None:
     """Show a delivery's state, next step and full history."""
     operations, out, now = session.operations, session.out, session.now()
     view, history, names = operations.show(delivery), operations.timeline(delivery), operations.destination_names()
-    explanation = str(session.insight.explain(delivery))
+    explanation = str(session.backend().insight.explain(delivery))
     if not out.is_table:
         entries = [entry.as_dict() for entry in history]
         if out.mode == "jsonl":

@@ -49,7 +49,7 @@ def add(
 
     Example: redrive destination add orders https://example.com/hooks --generate-secret orders.secret
     """
-    app = session.app()
+    app = session.backend()
     settings = described(DestinationSettings(url), options)
     check_address(session, settings)
     with new_secret(session, options.get("generate_secret")) as ref:
@@ -82,7 +82,7 @@ def change(
 
     Example: redrive destination change orders --max-attempts 10 --total-timeout 20s
     """
-    registry = session.app().destinations
+    registry = session.backend().destinations
     current = registry.get(name, tenant=session.tenant)
     if not clear and not any(value not in (None, []) for value in options.values()):
         raise InvalidInput("nothing to change", hint="see: redrive destination change --help")
@@ -108,7 +108,7 @@ def list_(
     every: Annotated[bool, typer.Option("--all-tenants", help="List the destinations of all tenants")] = False,
 ) -> int | None:
     """List the tenant's destinations."""
-    found = session.app().destinations.list(tenant=None if every else session.tenant)
+    found = session.backend().destinations.list(tenant=None if every else session.tenant)
     board = session.operations.pausing.board()
     paused = {item.destination_id for item in found if board.over(WEBHOOK, item.destination_id, item.tenant)}
     if not session.out.is_table:
@@ -138,7 +138,7 @@ def list_(
 
 def show(session: Session, name: Name) -> int | None:
     """Show a destination's settings. The URL path is hidden because it may contain a token."""
-    found = session.app().destinations.get(name, tenant=session.tenant)
+    found = session.backend().destinations.get(name, tenant=session.tenant)
     if not session.out.is_table:
         pauses = [pause.as_dict() for pause in _paused(session, found)]
         closed = _closed(session, found)
@@ -195,8 +195,8 @@ def _closed(session: Session, found: Destination) -> list[str]:
         Gate(GateKind.DESTINATION, found.destination_id),
         Gate(GateKind.CREDENTIAL, found.settings.credential_scope or ""),
     )
-    over = [view for view in session.app().limits.list() if view.gate in own]
-    return [text for text in session.insight.closed(over, session.now()) if text]
+    over = [view for view in session.backend().limits.list() if view.gate in own]
+    return [text for text in session.backend().insight.closed(over, session.now()) if text]
 
 
 def _paused(session: Session, found: Destination) -> list[PauseView]:
@@ -211,7 +211,7 @@ def probe(session: Session, name: Name, reason: WhyNot = None) -> int | None:
 
     Example: redrive destination test orders
     """
-    registry = session.app().destinations
+    registry = session.backend().destinations
     found = registry.get(name, tenant=session.tenant)
     tried = registry.test(found.destination_id, tenant=found.tenant, actor=session.actor, reason=reason)
     if not session.out.is_table:
@@ -239,7 +239,7 @@ def _verdict(name: str, tried: Tried) -> str:
 
 def enable(session: Session, name: Name, reason: WhyNot = None) -> int | None:
     """Enable a destination and release its held deliveries."""
-    registry = session.app().destinations
+    registry = session.backend().destinations
     found = registry.get(name, tenant=session.tenant)
     with session.out.progress("releasing") as progress:
         count = registry.enable(
@@ -257,7 +257,7 @@ def disable(session: Session, name: Name, reason: Reason, yes: Yes = False) -> i
 
     Held deliveries use no attempts, but still expire at their maximum age.
     """
-    registry = session.app().destinations
+    registry = session.backend().destinations
     found = registry.get(name, tenant=session.tenant)
     check_reason(reason)
     session.out.confirm(f"disable {found.name} and hold its pending deliveries?", yes=yes)
@@ -297,7 +297,7 @@ def rotate_secret(
     """
     if (secret is None) is (generate is None):
         raise InvalidInput("pass exactly one of --secret and --generate-secret", param="secret")
-    registry = session.app().destinations
+    registry = session.backend().destinations
     overlap_us = duration_us(overlap, "overlap")
     found = registry.get(name, tenant=session.tenant)
     with new_secret(session, generate) as ref:

@@ -66,7 +66,7 @@ def doctor(
     if log is None:
         if queue or column or day_first is not None:
             raise InvalidInput("--queue, --column, --day-first and --month-first require --from", param="from")
-        diagnosis = session.examine()
+        diagnosis = session.backend().examine()
     else:
         from redrive.doctor.diagnosis import examine
 

@@ -77,7 +77,7 @@ def set_(
         if when_full not in words:
             raise InvalidInput("--when-full must be refuse or flag", param="when_full")
         changes["when_full"] = words[when_full]
-    made = session.app().limits.set(gate, reason=reason, actor=session.actor, **changes)
+    made = session.backend().limits.set(gate, reason=reason, actor=session.actor, **changes)
     if not session.out.is_table:
         session.out.document({**gate_json(session, made), "known": known})
         return 0
@@ -90,7 +90,7 @@ def clear(session: Session, options: dict[str, Any], reason: WhyNot = None) -> i
 
     To remove a single limit, set it to none, as in limit set --rate none.
     """
-    limits = session.app().limits
+    limits = session.backend().limits
     gate, _ = at_gate(session, options, lambda one: limits.clear(one, reason=reason, actor=session.actor))
     if session.out.is_table:
         session.out.line(f"cleared the limits of {gate_text(gate.kind.label, gate.name, _names(session))}")
@@ -105,7 +105,7 @@ def unblock(
     reason: Reason,
 ) -> int | None:
     """Lift a block caused by responses such as 429 Too Many Requests, and close the circuit breaker."""
-    limits = session.app().limits
+    limits = session.backend().limits
     gate, _ = at_gate(session, options, lambda one: limits.unblock(one, reason=reason, actor=session.actor))
     if session.out.is_table:
         session.out.line(f"{gate_text(gate.kind.label, gate.name, _names(session))} is not blocked any more")
@@ -116,7 +116,7 @@ def unblock(
 
 def list_(session: Session) -> int | None:
     """List active limits, blocks, pauses and tripped circuit breakers."""
-    found = session.app().limits.list()
+    found = session.backend().limits.list()
     if not session.out.is_table:
         session.out.records(gates_json(session, found))
         return 0

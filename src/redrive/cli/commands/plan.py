@@ -46,7 +46,7 @@ def create(session: Session, options: dict[str, Any], deliveries: Ids = None, re
 
     Example: redrive plan create --destination orders --since 3h --reason 'receiver fixed'
     """
-    plans, how = session.app().plans, pacing(options)
+    plans, how = session.backend().plans, pacing(options)
     chosen = selection(session, options, deliveries)
     found = plans.look(chosen, actor=session.actor)
     if session.out.is_table:
@@ -75,7 +75,7 @@ def list_(
     limit: Annotated[int, typer.Option("--limit", help="Maximum number of results", min=1, max=1000)] = 50,
 ) -> int | None:
     """List replay plans, newest first."""
-    found = session.app().plans.list(limit=limit)
+    found = session.backend().plans.list(limit=limit)
     now = session.now()
     if not session.out.is_table:
         session.out.records({**view.as_dict(), "state": view.standing(now).value} for view in found)
@@ -101,7 +101,7 @@ def list_(
 
 def show(session: Session, redrive: Redrive) -> int | None:
     """Show a replay plan as it was created, for review before approval."""
-    view = session.app().plans.show(redrive)
+    view = session.backend().plans.show(redrive)
     if not session.out.is_table:
         session.out.document(document(session, view))
         return 0
@@ -151,7 +151,7 @@ def items(
     limit: Annotated[int, typer.Option("--limit", help="Maximum number of results", min=1, max=1000)] = 50,
 ) -> int | None:
     """List the result of each delivery in a replay, oldest first."""
-    found, following = session.app().plans.items(redrive, actor=session.actor, after=after, limit=limit)
+    found, following = session.backend().plans.items(redrive, actor=session.actor, after=after, limit=limit)
     if not session.out.is_table:
         session.out.records((item.as_dict() for item in found), {"next": following})
         return 0
@@ -176,7 +176,7 @@ def items(
 
 def diff(session: Session, redrive: Redrive) -> int | None:
     """Show what has changed since a plan was created. Reads every dead letter in the plan."""
-    found = session.app().plans.diff(redrive, actor=session.actor)
+    found = session.backend().plans.diff(redrive, actor=session.actor)
     if not session.out.is_table:
         session.out.document(found.as_dict())
         return 0
@@ -197,7 +197,7 @@ def approve(session: Session, redrive: Redrive, reason: Reason, digest: Digest =
     The approval covers only the plan's deliveries, at its rate, until it expires.
     """
     check_reason(reason)
-    view = session.app().plans.approve(redrive, reason=reason, actor=session.actor, digest=digest)
+    view = session.backend().plans.approve(redrive, reason=reason, actor=session.actor, digest=digest)
     session.out.tell(f"approved by {view.approver}; start it with: redrive release start {view.id}")
     return 0
 
@@ -205,7 +205,7 @@ def approve(session: Session, redrive: Redrive, reason: Reason, digest: Digest =
 def reject(session: Session, redrive: Redrive, reason: Reason) -> int | None:
     """Reject a replay plan, leaving its dead letters unchanged."""
     check_reason(reason)
-    view = session.app().plans.reject(redrive, reason=reason, actor=session.actor)
+    view = session.backend().plans.reject(redrive, reason=reason, actor=session.actor)
     session.out.tell(f"rejected: {view.id}; its dead letters are unchanged")
     return 0
 
@@ -225,7 +225,7 @@ def rules(
     The threshold is stored in the ledger and overrides every user's configuration. Changing it requires --reason and is
     recorded in the audit log.
     """
-    plans = session.app().plans
+    plans = session.backend().plans
     if approve_over is not None:
         check_reason(reason or "")
         most = RecoveryRules.parse({"approve_over": int(approve_over) if approve_over.isdecimal() else approve_over})

@@ -45,7 +45,7 @@ def purge(session: Session, dry_run: DryRun = False, limit: Limit = None, reason
             param="retention",
             hint='for example, in redrive.toml: [retention] with delivered = "90d"',
         )
-    done = session.operations.purge(rules, actor=session.actor, limit=limit, dry_run=dry_run, reason=reason)
+    done = session.app().operations.purge(rules, actor=session.actor, limit=limit, dry_run=dry_run, reason=reason)
     if not session.out.is_table:
         session.out.document({**done.as_dict(), "rules": rules.as_dict()})
         return 0

@@ -253,7 +253,7 @@ def show_report(session: Session, view: RedriveView) -> None:
             _why(reason.why),
             when(reason.latest_at, now),
         )
-        for reason in session.app().releases.reasons(view.id)
+        for reason in session.backend().releases.reasons(view.id)
     ]
     if rows:
         out.table(("COUNT", "WHAT", "WHY", "LATEST"), rows, right=("COUNT",))
@@ -279,7 +279,7 @@ def _why(why: str) -> str:
 
 def document(session: Session, view: RedriveView) -> dict[str, Any]:
     """Return a replay and its report as a JSON object."""
-    reasons = [reason.as_dict() for reason in session.app().releases.reasons(view.id)]
+    reasons = [reason.as_dict() for reason in session.backend().releases.reasons(view.id)]
     progress = view.progress
     rest = {"under_way": progress.under_way, "to_go": progress.to_go}
     return {**view.as_dict(), "state": view.standing(session.now()).value, **rest, "reasons": reasons}

@@ -28,7 +28,7 @@ def start(session: Session, redrive: Redrive) -> int | None:
 
     Returns immediately. Running workers, or redrive release watch, requeue the deliveries at the planned rate.
     """
-    view = session.app().releases.start(redrive, actor=session.actor, attended=attended())
+    view = session.backend().releases.start(redrive, actor=session.actor, attended=attended())
     session.out.tell(f"{sentence(view, session.now())}; see: redrive release watch {view.id}")
     return 0
 
@@ -48,7 +48,7 @@ def watched(session: Session, redrive: str, wait_s: float, *, halt: bool = False
 
     Returns the replay and whether Ctrl-C was pressed.
     """
-    releases = session.app().releases
+    releases = session.backend().releases
     with _interruptible() as stop:
         _warn_if_no_worker(session, redrive)
         with session.out.progress("replaying") as progress:
@@ -67,7 +67,7 @@ def watched(session: Session, redrive: str, wait_s: float, *, halt: bool = False
 def _warn_if_no_worker(session: Session, redrive: str) -> None:
     with contextlib.suppress(Forbidden):  # A restricted token cannot list workers.
         idle = all(worker.silent for worker in session.operations.workers())
-        if idle and session.app().plans.show(redrive).state == "releasing":
+        if idle and session.backend().plans.show(redrive).state == "releasing":
             session.out.warn("no worker is running to send this replay; start one: redrive worker")
 
 
@@ -88,7 +88,7 @@ def halt(
         raise InvalidInput(
             "pass either one replay ID or --all", param="id", hint="list replay IDs with: redrive plan list"
         )
-    releases = session.app().releases
+    releases = session.backend().releases
     if redrive is not None:
         view = releases.halt(redrive, reason=reason, actor=session.actor)
         session.out.tell(f"halted: {view.progress.to_go:,} of {plural(view.selected, 'delivery')} not sent")
@@ -113,7 +113,9 @@ def resume(
     """Resume a halted replay."""
     check_reason(reason)
     pace = None if rate is None else Rate.parse(rate)
-    view = session.app().releases.resume(redrive, reason=reason, actor=session.actor, rate=pace, attended=attended())
+    view = session.backend().releases.resume(
+        redrive, reason=reason, actor=session.actor, rate=pace, attended=attended()
+    )
     session.out.tell(sentence(view, session.now()))
     return 0
 
@@ -126,7 +128,7 @@ def set_rate(
 ) -> int | None:
     """Change a replay's rate, up to the planned rate."""
     check_reason(reason)
-    view = session.app().releases.set_rate(redrive, Rate.parse(rate), reason=reason, actor=session.actor)
+    view = session.backend().releases.set_rate(redrive, Rate.parse(rate), reason=reason, actor=session.actor)
     session.out.tell(sentence(view, session.now()))
     return 0
 
@@ -134,7 +136,7 @@ def set_rate(
 def end(session: Session, redrive: Redrive, reason: Reason) -> int | None:
     """End a replay permanently. Unsent deliveries remain dead letters and can join another plan."""
     check_reason(reason)
-    view = session.app().releases.end(redrive, reason=reason, actor=session.actor)
+    view = session.backend().releases.end(redrive, reason=reason, actor=session.actor)
     session.out.tell(sentence(view, session.now()))
     return 0
 
@@ -145,7 +147,7 @@ def report(session: Session, redrive: Redrive) -> int | None:
     Exits with 0 if everything was delivered, 8 if the replay has not finished, and 5 if deliveries failed again or were
     not sent, or if the replay halted automatically.
     """
-    view = session.app().plans.show(redrive)
+    view = session.backend().plans.show(redrive)
     if session.out.is_table:
         show_report(session, view)
     else:

@@ -54,7 +54,7 @@ def replay(
     Example: redrive replay --destination orders --since 3h --reason 'receiver fixed'
     """
     how, waits_s = pacing(options), read_seconds(wait, "wait")
-    plans = session.app().plans
+    plans = session.backend().plans
     chosen = selection(session, options, deliveries)
     found = plans.look(chosen, actor=session.actor)
     if session.out.is_table:

@@ -48,7 +48,7 @@ def check(
 
     Exits with 5 if a policy has an error that prevents sweeps.
     """
-    sweeps = session.app(handlers=True).sweeps
+    sweeps = session.backend(handlers=True).sweeps
     found = sweeps.check(policy)
     failed = {one.policy for one in found if one.stops}
     counted = () if no_counts else [policy] if policy else sweeps.policy_names()

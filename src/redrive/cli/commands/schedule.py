@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -11,7 +11,10 @@ from redrive.cli.output import Cell, plural, utc, when
 from redrive.cli.session import Session
 from redrive.cli.values import read_instant
 from redrive.domain.timing import Cron
-from redrive.scheduling.schedules import OccurrenceView, Schedules, ScheduleView
+from redrive.scheduling.schedules import OccurrenceView, ScheduleView
+
+if TYPE_CHECKING:
+    from redrive.client.protocols import SchedulesProtocol
 
 group = typer.Typer(help="Inspect, trigger or pause scheduled jobs.", no_args_is_help=True)
 Name = Annotated[str, typer.Argument(help="Schedule name", metavar="NAME")]
@@ -21,9 +24,9 @@ Fail = Annotated[
 Limit = Annotated[int, typer.Option("--limit", "-n", help="Maximum number of results", min=1, max=1000, metavar="N")]
 
 
-def _schedules(session: Session) -> Schedules:
+def _schedules(session: Session) -> SchedulesProtocol:
     """Return the schedules, including the application's that no worker has registered in the ledger yet."""
-    return session.app(handlers=True).schedules
+    return session.backend(handlers=True).schedules
 
 
 def list_(session: Session, fail: Fail = False) -> int | None:

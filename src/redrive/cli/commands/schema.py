@@ -37,7 +37,7 @@ def set_(
         text = body.decode("utf-8")
     except UnicodeDecodeError:
         raise InvalidInput("the schema is not UTF-8", param="schema") from None
-    session.app().destinations.set_schema(event_type, text, actor=session.actor, reason=reason)
+    session.backend().destinations.set_schema(event_type, text, actor=session.actor, reason=reason)
     if session.out.is_table:
         session.out.line(f"payloads of {event_type} must satisfy the schema from now on")
     else:
@@ -47,7 +47,7 @@ def set_(
 
 def list_(session: Session) -> int | None:
     """List the event types that have a schema."""
-    schemas = session.app().destinations.schemas()
+    schemas = session.backend().destinations.schemas()
     if not session.out.is_table:
         session.out.records({"event_type": name, "schema": schemas[name]} for name in sorted(schemas))
         return 0
@@ -61,7 +61,7 @@ def list_(session: Session) -> int | None:
 
 def remove(session: Session, event_type: EventType, reason: WhyNot = None) -> int | None:
     """Remove an event type's schema: its payloads are no longer checked."""
-    registry = session.app().destinations
+    registry = session.backend().destinations
     known = registry.schemas()
     if event_type not in known:
         near = difflib.get_close_matches(event_type, list(known), 1)

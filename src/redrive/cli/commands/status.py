@@ -53,7 +53,7 @@ def status(session: Session, due: Due = False, fail: Fail = False) -> int | None
         return 0
     view = session.operations.status()
     kept = session.operations.retention()
-    closed = session.insight.closed(view.closed, view.now_at)
+    closed = session.backend().insight.closed(view.closed, view.now_at)
     explained = explain_status(view, session.operations.destination_names(), closed)
     healthy = explained.startswith(_HEALTHY) and not view.dead_letters_open.count
     queues = session.app().queue_status() if session.far is None else []
@@ -62,7 +62,7 @@ def status(session: Session, due: Due = False, fail: Fail = False) -> int | None
         explained, healthy = f"queue {troubled.summary}", False
     exit_status = 5 if fail and not healthy else 0
     if not session.out.is_table:
-        rules = session.app().retention
+        rules = session.app_or_client().retention
         shown = {"rules": None if rules is None else rules.as_dict(), **kept.as_dict()}
         listed = {"queues": [queue.as_dict() for queue in queues]} if queues else {}
         session.out.document({**view.as_dict(), "retention": shown, **listed, "explanation": explained})
@@ -106,7 +106,7 @@ def _due(session: Session, view: DueView) -> None:
 
 
 def _retention(session: Session, view: StatusView, kept: RetentionView) -> list[tuple[str, Any]]:
-    rules = session.app().retention
+    rules = session.app_or_client().retention
     if rules is None or rules.shortest is None:
         return []
     text = str(rules)
@@ -125,7 +125,7 @@ def _facts(session: Session, view: StatusView, closed: Sequence[str]) -> list[tu
     ]
     if view.held.count:
         facts.append(("held", str(view.held)))
-    redrives = session.app().plans.list(limit=20)
+    redrives = session.backend().plans.list(limit=20)
     facts += [("replay", sentence(one, view.now_at)) for one in redrives if not one.standing(view.now_at).over]
     if view.pauses:
         known = session.operations.naming.labels()

@@ -21,7 +21,8 @@ from redrive.ledger.records import span
 if TYPE_CHECKING:
     from redrive.cleanup.forecast import Forecast
     from redrive.cleanup.report import SweepView
-    from redrive.cleanup.sweeps import Due, Sweeps
+    from redrive.cleanup.sweeps import Due
+    from redrive.client.protocols import SweepsProtocol
 
 group = typer.Typer(help="Delete expired rows from your tables, and review the results.", no_args_is_help=True)
 Policy = Annotated[str, typer.Argument(help="Name of the cleanup policy", metavar="POLICY")]
@@ -37,8 +38,8 @@ UNCONFIRMED = 5
 """The exit status if a sweep waits for confirmation."""
 
 
-def _sweeps(session: Session) -> Sweeps:
-    return session.app(handlers=True).sweeps
+def _sweeps(session: Session) -> SweepsProtocol:
+    return session.backend(handlers=True).sweeps
 
 
 def plan(
@@ -52,7 +53,7 @@ def plan(
     """Show the cutoff, the open holds, and the rows to delete per table and tenant. Deletes nothing."""
     moment = None if at is None else read_instant(at, "at")
     if explain:
-        lines = _sweeps(session).explain(policy, moment)
+        lines = session.app(handlers=True).sweeps.explain(policy, moment)
         session.out.raw("\n".join(lines)) if session.out.is_table else session.out.document({"plan": list(lines)})
         return 0
     impact, found = _sweeps(session).impact(policy, moment), _sweeps(session).plan(policy, moment)
@@ -182,8 +183,8 @@ def report(
         from redrive.cleanup.page import report as page
 
         proof = None if view.policy == OWN_RETENTION else sweeps.verify(sweep)
-        environment = session.app().environment
-        text = page(sweeps.policy(view.policy), view, tenants, proof, environment, session.now())
+        app = session.app()
+        text = page(app.sweeps.policy(view.policy), view, tenants, proof, app.environment, session.now())
         try:
             html.write_text(text, encoding="utf-8")
         except OSError as exc:

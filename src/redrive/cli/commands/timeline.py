@@ -34,13 +34,13 @@ def timeline(session: Session, subject: Subject) -> int | None:
     subject = subject.strip()
     if subject.startswith("dlv_"):
         return delivery.timeline(session, subject)
-    history = session.history
+    history = session.backend().history
     if subject.startswith("evt_"):
         entries = history.event(subject)
     elif subject.startswith("rdr_"):
         entries = history.redrive(subject)
     else:
-        found = session.app().destinations.get(subject, tenant=session.tenant).destination_id
+        found = session.backend().destinations.get(subject, tenant=session.tenant).destination_id
         entries = sorted([*history.destination(found), *history.deaths(found)], key=lambda each: each.at)
     if not session.out.is_table:
         session.out.records(entry.as_dict() for entry in entries)
@@ -48,12 +48,14 @@ def timeline(session: Session, subject: Subject) -> int | None:
     now = session.now()
     session.out.table(("WHEN (UTC)", "", "WHAT"), [entry_line(entry, now) for entry in entries])
     if subject.startswith("rdr_"):
-        session.out.note(sentence(session.app().plans.show(subject), now))
+        session.out.note(sentence(session.backend().plans.show(subject), now))
     elif subject.startswith("evt_"):
         to = {str(one.facts["delivery"]): str(one.facts["destination"]) for one in entries if "delivery" in one.facts}
         called = session.operations.destination_names()
         for delivery_id, destination in list(to.items())[:_MAX_SHOWN]:
-            session.out.note(f"{called.get(destination, destination)}: {session.insight.why(delivery_id).text}")
+            session.out.note(
+                f"{called.get(destination, destination)}: {session.backend().insight.why(delivery_id).text}"
+            )
         if len(to) > _MAX_SHOWN:
             session.out.note(f"and {len(to) - _MAX_SHOWN:,} more; inspect each with: redrive why dlv_...")
     else:

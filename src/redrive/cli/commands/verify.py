@@ -29,7 +29,7 @@ def verify(session: Session, repair_clock: Repair = False, reason: WhyNot = None
 
     Reads the whole ledger and is safe while workers run. Lists any inconsistencies and exits with 1 if there are some.
     """
-    operations = session.operations
+    operations = session.app().operations
     out = session.out
     if repair_clock:
         done = operations.repair_clock(actor=session.actor, reason=reason)

@@ -83,7 +83,7 @@ def why(
         app = session.app()
         because = why_with_queues(app.ledger, app.queues, target, destination=destination, handler=handler)
     else:
-        because = session.insight.why(
+        because = session.backend().insight.why(
             target, destination=destination, tenant=tenant, handler=handler, credential=credential
         )
     if not session.out.is_table:
@@ -120,7 +120,7 @@ def figures(session: Session, window: Window = "5m") -> int | None:
     Queue wait (DWELL when piped) is the time from when a delivery is due until its attempt starts. Jain's fairness
     index is 1 when tenants were served in proportion to their weights, and 1/n when only one of n tenants was served.
     """
-    found = session.insight.figures(duration_us(window, "window"))
+    found = session.backend().insight.figures(duration_us(window, "window"))
     if not session.out.is_table:
         session.out.document(found.as_dict())
         return 0

@@ -15,7 +15,6 @@ from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.recovery import Facts, LeftOut, left_out
 from redrive.domain.values import check_reason
 from redrive.insight.explanation import Explanation
-from redrive.insight.why import Insight
 from redrive.ledger.queries.ambiguity import effect_of
 from redrive.ledger.records import DeliveryView, TimelineEntry
 from redrive.recovery.preview import Selection
@@ -60,7 +59,7 @@ def show(visit: Visit) -> Response:
     visit.about(view.tenant)
     attempts, entries = operations.attempts(view.id), operations.timeline(view.id, actor=visit.actor)
     policy = operations.policy(view.id)
-    explanation = Insight(visit.app.ledger).explain(view.id, actor=visit.actor)
+    explanation = visit.app.insight.explain(view.id, actor=visit.actor)
     repeats = visit.repeats(view.destination, view.first_queued_at)
     return visit.page(
         "delivery.html",
