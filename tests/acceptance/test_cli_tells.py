@@ -159,9 +159,7 @@ def test_a_success_that_came_too_late_says_not_to_send_again(desk: Desk) -> None
     desk.reap()
     assert mentions(sentence(desk, seq), "attempt 3 may", "receiver", "webhook-id")
     desk.end(lease, OK)
-    confirmed = (
-        r"\| the receiver confirmed it late, at 20\S+ \S+Z \(now\): do not send it again; close it: redrive dead"
-    )
+    confirmed = r"dead discard .*; the receiver confirmed it late, at 20\S+ \S+Z \(now\): do not send it again"
     assert re.search(confirmed, sentence(desk, seq))
 
 

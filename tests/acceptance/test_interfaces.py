@@ -70,7 +70,7 @@ def test_every_interface_selects_the_same_deliveries(here: Night, client: Client
             for text in (page, ok(group, "list", *shlex.split(parameter.option(encoded))).out):
                 assert set(re.findall(r"dlv_\w{26}", text)) == expected, name
     assert client.plans.look(Selection(DeadFilter(accepted_until=boundary))).selected == 2
-    assert browser.get("/deliveries?status=teapot").status_code == 400
+    assert browser.get("/deliveries?status=teapot").status_code == 422
 
 
 @pytest.mark.parametrize(("group", "time"), [("delivery", "accepted"), ("dead", "dead-lettered")])
