@@ -136,14 +136,14 @@ def test_passes_beside_real_work(app: Redrive, crm: cli_rig.Receiver) -> None:
 def test_passes_on_every_setup_and_leaves_waiting_work_alone(
     app: Redrive, crm: cli_rig.Receiver, mechanism: str
 ) -> None:
-    configure(f'mechanism = "{mechanism}"\n[schedules.tick]\nhandler = "job"\nevery = "1s"\n')
+    configure(f'mechanism = "{mechanism}"\n[schedules.tick]\nhandler = "job"\nevery = "10s"\n')
     if mechanism.startswith("http"):
         server, _, name = mechanism.rsplit("/", 2)
         new_queue("sqs", server, f"{name}-rehearsal")
     if mechanism != "database":
         on_queue(mechanism, lambda broker: broker.send(3))
     app.publish("order.paid", {}, event_id="due")
-    app.enqueue("job", {}, key="expired", policy=Policy(max_age="1s"))
+    app.enqueue("job", {}, key="expired", policy=Policy(max_age="1s"), allow_unknown=True)
     before = app.operations.search().items
     assert_passed(rehearse())
     assert [one for one in app.operations.search(limit=1000).items if one.tenant not in TENANTS] == before
