@@ -6,8 +6,20 @@ import enum
 from dataclasses import dataclass
 from typing import Final
 
+from redrive.errors import InvalidInput
+
 MAX_ENTRIES: Final = 500_000
 """Maximum number of entries per run. Each takes about half a kilobyte of memory."""
+
+
+def check_count(entries: int) -> None:
+    """Raise :class:`InvalidInput` if a log has more than :data:`MAX_ENTRIES` entries."""
+    if entries > MAX_ENTRIES:
+        raise InvalidInput(
+            f"the log has more than {MAX_ENTRIES:,} entries",
+            param="from",
+            hint="export a single day or a single queue",
+        )
 
 
 class Step(enum.StrEnum):

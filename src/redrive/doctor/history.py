@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import enum
 import itertools
+import statistics
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -21,6 +22,8 @@ SUCCESSIONS: Final = 3
 """Jobs without an event ID count as one delivery if this many started after their predecessor failed."""
 _LATE_US: Final = 60 * SECOND
 """Tolerated clock skew. Within it, a lower attempt number after a higher one is a late entry, not a reset."""
+_JITTER: Final = 0.25
+"""Fraction by which the interval between two runs of a periodic task may vary."""
 _KINDS: Final = 5
 """If events average this many successful jobs, the event column holds event types rather than IDs."""
 
@@ -126,7 +129,7 @@ def deliveries(entries: Iterable[Entry]) -> tuple[list[Delivery], bool]:
         groups[job.key].append(job)
     single: list[list[_Job]] = []
     for (kind, *_), group in groups.items():
-        one = kind != "payload" or len(group) == 1 or _succeed_each_other(group, overlapping=True)
+        one = kind != "payload" or len(group) == 1 or _succeed_each_other(_unrecovered(group), overlapping=True)
         single += [group] if one else [[job] for job in group]
     return [_delivery(group) for group in _merged(single)], kinds
 
@@ -146,9 +149,9 @@ def _merged(groups: Iterable[list[_Job]]) -> Iterator[list[_Job]]:
             families[text, job.destination, job.payload].append(group)
         else:
             yield group
-    for (*_, payload), family in families.items():
+    for (text, _, payload), family in families.items():
         jobs = sorted((job for group in family for job in group), key=lambda job: job.at)
-        if _succeed_each_other(jobs, overlapping=bool(payload)):
+        if _succeed_each_other(jobs if text else _unrecovered(jobs), overlapping=bool(payload)):
             yield jobs
         else:
             yield from family
@@ -174,10 +177,32 @@ def _repeats(job: _Job, parent: _Job) -> bool:
     return job is not parent and job.payload == parent.payload and not parent.delivered
 
 
+def _unrecovered(jobs: Sequence[_Job]) -> Sequence[_Job]:
+    """Drop a recurring task's runs up to its last success, because those failures were an outage and not a loop.
+
+    A task recurs if it runs again after succeeding or at a fixed interval, unless its failed runs enqueue it.
+    """
+    successes = [index for index, job in enumerate(jobs) if job.delivered]
+    pairs = list(itertools.pairwise(jobs))
+    if not successes or not pairs or any(_enqueued_by_failure(job, before) for before, job in pairs):
+        return jobs
+    gaps = [job.at - before.at for before, job in pairs]
+    interval = statistics.median(gaps)
+    recurs = successes[0] < len(jobs) - 1 or all(abs(gap - interval) <= _JITTER * interval for gap in gaps)
+    return jobs[successes[-1] + 1 :] if recurs else jobs
+
+
+def _enqueued_by_failure(job: _Job, parent: _Job) -> bool:
+    """Return whether ``parent`` enqueued ``job`` and failed. The new job often arrives before the failure is logged."""
+    return job.budgets[0].first("replay_of") == parent.id and not parent.delivered and parent.failed_by(parent.ended_at)
+
+
 def _succeed_each_other(jobs: Sequence[_Job], overlapping: bool) -> bool:
     """Return whether the jobs form a chain of retries: at least half follow a job that failed and never succeeded."""
+    by_id = {job.id: job for job in jobs}
     successions = sum(
-        not before.delivered and before.failed_by(job.at) and (overlapping or before.ended_at <= job.at)
+        _enqueued_by_failure(job, by_id.get(job.budgets[0].first("replay_of"), before))
+        or (not before.delivered and before.failed_by(job.at) and (overlapping or before.ended_at <= job.at))
         for before, job in itertools.pairwise(jobs)
     )
     return successions >= SUCCESSIONS and 2 * successions >= len(jobs) - 1

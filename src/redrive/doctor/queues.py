@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from redrive.doctor.cells import deadline, digest, instant, name, number, parsed, step
-from redrive.doctor.entry import MAX_ENTRIES, Entry, Step
-from redrive.doctor.rows import Row, plain, read
+from redrive.doctor.entry import MAX_ENTRIES, Entry, Step, check_count
+from redrive.doctor.rows import Row, decoded, plain, read
 from redrive.errors import InvalidInput
 
 COLUMNS: Final[Mapping[str, str]] = {
@@ -68,50 +68,42 @@ class Reader:
                 f"{unknown[0]} is not a known column", param="column", hint=f"use one of: {', '.join(COLUMNS)}"
             )
         known = _KNOWN | set(theirs)
-        rows = read(data, known, self.notes)
+        text = decoded(data)
+        rows = read(text, known, self.notes)
         if theirs:
             rows = (Row(row.place, {theirs.get(name, name): it for name, it in row.cells.items()}) for row in rows)
-        first = list(itertools.islice(rows, _LOOKED))
-        if not first:
+        first = next(rows, None)
+        if first is None:
             raise InvalidInput("the file has a header but no entries", param="from")
-        queue = self.queue or (Queue.COLUMNS if theirs else _queue_of(first))
+        queue = self.queue or (Queue.COLUMNS if theirs else _queue_of(read(text, known, []), first))
         if queue is Queue.COLUMNS and len(data) > _SHORTEST * MAX_ENTRIES:
             # Each row is one entry, and counting rows is much faster than parsing them.
-            _check_count(sum(1 for _ in itertools.islice(read(data, known, []), MAX_ENTRIES + 1)))
+            check_count(sum(1 for _ in itertools.islice(read(text, known, []), MAX_ENTRIES + 1)))
         found: list[Entry] = []
         passed: list[str] = []
-        for row in itertools.chain(first, rows):
+        for row in itertools.chain([first], rows):
             made = _MEANINGS[queue](row, self.day_first)
             if not made and queue is Queue.COLUMNS:
                 passed.append(row.place)
             found += made
-            _check_count(len(found))
+            check_count(len(found))
         if passed:
             self.notes.append(f"skipped rows with no time and no ID ({len(passed):,}): {passed[0]}")
         if not found:
             raise InvalidInput(
                 f"no row of the log file matches the {queue} format",
                 param="from",
-                hint=f"its first row has: {', '.join(first[0].cells)}",
+                hint=f"its first row has: {', '.join(first.cells)}",
             )
         return found
 
 
-def _check_count(entries: int) -> None:
-    if entries > MAX_ENTRIES:
-        raise InvalidInput(
-            f"the log has more than {MAX_ENTRIES:,} entries",
-            param="from",
-            hint="export a single day or a single queue",
-        )
-
-
-def _queue_of(rows: Iterable[Row]) -> Queue:
-    for row in rows:
+def _queue_of(rows: Iterable[Row], first: Row) -> Queue:
+    for row in itertools.islice(rows, _LOOKED):
         for queue, recognised in _RECOGNISED.items():
             if recognised(row):
                 return queue
-    names = ", ".join(next((row.cells for row in rows), {}))
+    names = ", ".join(first.cells)
     raise InvalidInput(
         f"the log needs a job ID column and a time column; found: {names}",
         param="from",
@@ -246,7 +238,8 @@ def _celery(row: Row, day_first: bool | None) -> list[Entry]:
         replay_of="" if parent == job else parent,  # a retry is its own parent
         retry_at=_due(row, day_first, "eta"),
         expires_at=_due(row, day_first, "expires"),
-        error=next((name for name in _RAISED.findall(row.text("exception")) if name != "Retry"), ""),
+        error=next((name for name in _RAISED.findall(row.text("exception")) if name != "Retry"), "")
+        or row.inner("result").text("exctype")[:80],
     )
     kind = row.text("type")
     if kind.startswith("task-"):
@@ -256,9 +249,9 @@ def _celery(row: Row, day_first: bool | None) -> list[Entry]:
         elif kind == "task-received":  # task-started has no attempt number
             make.add(at, Step.STARTED, attempt)
         elif kind in ("task-retried", "task-failed"):
-            make.add(at, Step.FAILED)
+            make.add(at, Step.FAILED, attempt)
         elif kind == "task-succeeded":
-            make.add(at, Step.DELIVERED)
+            make.add(at, Step.DELIVERED, attempt)
         return make.made
     make.add(make.at("sent", "datecreated"), Step.ENQUEUED, error="")
     make.add(make.at("started", "received", "datestarted"), Step.STARTED, attempt, error="")
@@ -336,8 +329,10 @@ def _sqs(row: Row, day_first: bool | None) -> list[Entry]:
     )
     received = number(every.get("approximatereceivecount", "receivecount"))
     make.add(make.at("senttimestamp"), Step.ENQUEUED)
-    at = make.at("timestamp", "time", "receivedat", "ts")
-    make.add(at or make.at("approximatefirstreceivetimestamp"), Step.STARTED, received)
+    at = make.at("timestamp", "time", "receivedat", "ts") or make.at("approximatefirstreceivetimestamp")
+    if at is None and received:
+        at = make.at("senttimestamp")
+    make.add(at, Step.STARTED, received)
     return make.made
 
 
@@ -355,7 +350,7 @@ _RECOGNISED: Final[Mapping[Queue, Callable[[Row], bool]]] = {
     Queue.SIDEKIQ: lambda row: bool(row.get("jid") or row.inner("ctx").get("jid")),
     Queue.CELERY: lambda row: bool(
         row.text("type").startswith(("task-", "worker-"))
-        or (row.get("uuid", "taskid") and row.get("name", "taskname") and row.get("state", "status"))
+        or (row.get("uuid", "taskid") and row.get("name", "taskname", "datedone") and row.get("state", "status"))
     ),
     Queue.BULLMQ: lambda row: bool(
         row.get("attemptsmade", "atm") is not None

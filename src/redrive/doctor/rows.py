@@ -1,9 +1,10 @@
-"""Reads CSV, JSON Lines or a JSON document, detecting the separator and encoding."""
+"""Reads CSV, JSON Lines, a JSON document or Celery's text output, detecting the separator and encoding."""
 
 from __future__ import annotations
 
 import csv
 import functools
+import itertools
 import json
 import re
 import sys
@@ -11,6 +12,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from redrive.doctor import celery_text, large_json
 from redrive.doctor.cells import is_instant, parsed
 from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput
@@ -43,7 +45,7 @@ _PACKED: Final = {
 """Magic numbers of binary formats: gzip, zstd, XLSX and ZIP, XLS."""
 _CELL_LINES: Final = 10
 """Number of lines inspected in a multi-line cell."""
-_DECODER: Final = json.JSONDecoder()
+_VISIBLE: Final = re.compile(r"\S")
 
 
 @dataclass(slots=True)
@@ -86,19 +88,18 @@ def named(document: Mapping[Any, Any]) -> dict[str, Any]:
     return {plain(name): value for name, value in document.items()}
 
 
-def read(data: bytes, known: Collection[str], notes: list[str]) -> Iterator[Row]:
+def read(data: bytes | str, known: Collection[str], notes: list[str]) -> Iterator[Row]:
     """Read a file's rows. ``known`` holds the normalized column names that identify a CSV header.
 
-    Skipped input is reported in ``notes``. Raises :class:`InvalidInput` if the file is neither CSV nor JSON.
+    Skipped input is reported in ``notes``. Raises :class:`InvalidInput` if the file has no supported format.
     """
-    for mark, kind in _PACKED.items():
-        if data.startswith(mark):
-            raise _refused(f"the file is {kind}", "unpack it, or save it as CSV")
-    text = _text(data).replace("\r\n", "\n").replace("\r", "\n")
-    start = text.lstrip()[:1]
+    text = decoded(data) if isinstance(data, bytes) else data
+    start = _VISIBLE.search(text)
     if not start:
         raise _refused("the file is empty", None)
-    if start in "{[":
+    if (events := celery_text.events(text, notes)) is not None:
+        return (Row(place, named(event)) for place, event in events)
+    if start[0] in "{[":
         return _json(text, notes)
     head = _head(text, known)
     if head.known >= 2:
@@ -111,12 +112,18 @@ def read(data: bytes, known: Collection[str], notes: list[str]) -> Iterator[Row]
     )
 
 
-def _text(data: bytes) -> str:
+def decoded(data: bytes) -> str:
+    """Decode a file and normalize its line endings. Raises :class:`InvalidInput` for a binary format."""
+    for mark, kind in _PACKED.items():
+        if data.startswith(mark):
+            raise _refused(f"the file is {kind}", "unpack it, or save it as CSV")
     data = as_utf8(data)
     head = data[:1000]
     for encoding, zeros in (("utf-16-le", head[1::2]), ("utf-16-be", head[::2])):  # no byte order mark
         if 2 * zeros.count(0) > len(zeros):
-            return data.decode(encoding, "replace")
+            data = data.decode(encoding, "replace").encode()
+            break
+    data = data.replace(b"\r\n", b"\n").replace(b"\r", b"\n")
     try:
         return data.decode()
     except UnicodeDecodeError:
@@ -222,17 +229,24 @@ def _alone(line: str, separator: str, width: int) -> list[str]:
 
 def _json(text: str, notes: list[str]) -> Iterator[Row]:
     """Read consecutive JSON documents, with or without newlines between them. Skip lines that are not JSON."""
-    text = _FENCE.sub("", text)
+    text = _FENCE.sub("", text) if "```" in text else text
     at, line, counted = _after(text, 0), 1, 0
     found = broken = 0
     first, in_list = "", False
     while at < len(text):
         line, counted = line + text.count("\n", counted, at), at
         try:
-            document, end = _DECODER.raw_decode(text, at)
-        except (ValueError, RecursionError):
-            if begun := _LIST.match(text, at):  # a truncated or malformed array: read its items one by one
+            document, end = large_json.decode(text, at)
+        except (ValueError, RecursionError) as exc:
+            if begun := _LIST.match(text, at):  # a large, truncated or malformed array: read its items one by one
                 at, in_list = begun.end(), True
+                continue
+            if isinstance(exc, large_json.TooLarge):
+                members = large_json.Members(text, at, lambda key: plain(key) in _LISTS)
+                for item in itertools.chain.from_iterable(map(_objects, members)):
+                    found += 1
+                    yield Row(f"entry {found}", item)
+                at = _after(text, members.at)
                 continue
             end = text.find("\n", at)
             begin = text.find("{", at + 1, end if end >= 0 else len(text))
@@ -244,21 +258,22 @@ def _json(text: str, notes: list[str]) -> Iterator[Row]:
             first = first or f"{rest}line {line} is not JSON: {text[at : at + 60].splitlines()[0]}"
             end = len(text) if end < 0 else end
         else:
-            items = list(_objects(document))
-            for number, item in enumerate(items, 1):
+            items = _objects(document)
+            leading = list(itertools.islice(items, 2))
+            for number, item in enumerate(itertools.chain(leading, items), 1):
                 found += 1
                 place = f"line {line}"
                 if in_list:
                     place = f"entry {found + broken}"
-                elif len(items) > 1:
+                elif len(leading) > 1:
                     place = f"entry {number}" if line == 1 else f"{place}, entry {number}"
                 yield Row(place, item)
         at = _after(text, end)
     if broken > found:
-        raise _refused(first, "use JSON Lines, one JSON document, or CSV")
+        raise _refused(first, "use JSON Lines, one JSON document, CSV, or a Celery worker log at level INFO")
     if broken:
         notes.append(f"skipped invalid JSON ({broken:,}): {first}")
-    if in_list and not text.rstrip().endswith("]"):
+    if in_list and not text[-_LOG_HEAD:].rstrip().endswith("]"):
         notes.append("the file appears to be cut off inside a JSON array; the complete entries were read")
 
 
@@ -274,6 +289,9 @@ def _objects(document: Any) -> Iterator[dict[str, Any]]:
             yield from _objects(item)
     elif isinstance(document, dict):
         cells = named(document)
+        if cells.keys() - {"pk"} == {"model", "fields"} and isinstance(cells["fields"], dict):  # Django's dumpdata
+            yield {"pk": cells.get("pk"), **named(cells["fields"])}
+            return
         for name in _LISTS if _OWN.isdisjoint(cells) else ():
             if isinstance(cells.get(name), (list, dict)):
                 yield from _objects(cells[name])

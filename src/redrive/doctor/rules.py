@@ -40,6 +40,7 @@ class Rule(enum.StrEnum):
     ONLY_JUST = "only_just"
     NO_WORKER = "no_worker"
     STUCK_PLAN = "stuck_plan"
+    NO_LIMIT = "no_limit"
 
 
 ADVICE: Final = {
@@ -47,12 +48,13 @@ ADVICE: Final = {
     Rule.SEVERAL_IDS: "derive the job ID from the event and destination only, so that the queue can deduplicate",
     Rule.COUNT_FELL: "store the attempt count with the job, so that no deploy, restart or timeout resets it",
     Rule.TWO_PRODUCERS: "enqueue from one producer only, or have both use the same job ID",
-    Rule.REPLAY_OF_REPLAY: "fix the cause of the first replay's failure before replaying again",
+    Rule.REPLAY_OF_REPLAY: "fix the failure before replaying again, and do not let a failing task enqueue itself",
     Rule.AGE_TOO_SHORT: "raise the maximum age to cover the retry delays, or shorten the delays",
     Rule.NEVER_SUCCEEDS: "do not retry permanent failures, and pause a destination that is down",
     Rule.ONLY_JUST: "spread the retries over a longer period; one more failure would have exhausted them",
     Rule.NO_WORKER: "start a worker that has this handler, or cancel its pending deliveries",
     Rule.STUCK_PLAN: "inspect the plan with redrive plan show, then approve, resume, end or recreate it",
+    Rule.NO_LIMIT: "limit the attempts, for example with max_retries in Celery or maxReceiveCount in SQS",
 }
 """Default advice for each rule."""
 
@@ -90,6 +92,11 @@ def _attempts_rise(delivery: Delivery) -> str | None:
     if delivery.attempts < max(2 * permitted, permitted + EXCESS):
         return None
     return f"{delivery.attempts:,} attempts for one delivery, but the limit is {limit:,}"
+
+
+def _no_limit(delivery: Delivery) -> str | None:
+    attempts = max((budget.highest for budget in delivery.budgets if budget.allowed is None), default=0)
+    return f"one ID reached attempt {attempts:,}, and the log shows no attempt limit" if attempts > UNSTATED else None
 
 
 def _several_ids(delivery: Delivery) -> str | None:
@@ -146,6 +153,7 @@ def _age_too_short(delivery: Delivery) -> str | None:
 
 _OF_ONE: Final[dict[Rule, Callable[[Delivery], str | None]]] = {
     Rule.ATTEMPTS_RISE: _attempts_rise,
+    Rule.NO_LIMIT: _no_limit,
     Rule.SEVERAL_IDS: _several_ids,
     Rule.COUNT_FELL: _count_fell,
     Rule.TWO_PRODUCERS: _two_producers,

@@ -1,0 +1,97 @@
+"""Decodes JSON piece by piece, because a decoded document can need 20 times as much memory as its text."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import re
+from collections.abc import Callable, Iterator
+from typing import Any, Final
+
+from redrive.doctor.entry import check_count
+from redrive.errors import InvalidInput
+
+WINDOWS: Final = (4 << 10, 128 << 10, 16 << 20)
+"""Numbers of characters in which to look for a complete value. The last is the maximum size of one entry."""
+_TOKEN: Final = len("-Infinity")
+"""An error this close to the end of a window may be a token that the window cuts in two."""
+_DEPTH: Final = 3
+"""Maximum number of containers around the one that holds the entries."""
+_GAP: Final = re.compile(r"[\s,:]*")
+_DECODER: Final = json.JSONDecoder()
+
+
+class TooLarge(ValueError):
+    """The value does not end within the largest window."""
+
+
+def decode(text: str, at: int) -> tuple[Any, int]:
+    """Return the value at offset ``at`` and its end. Raises :class:`TooLarge`, or ValueError for invalid JSON."""
+    for size in WINDOWS:
+        try:
+            value, length = _DECODER.raw_decode(text[at : at + size])
+        except json.JSONDecodeError as exc:
+            is_cut = exc.pos >= size - _TOKEN or exc.msg.startswith("Unterminated string")
+            if not is_cut or at + size >= len(text):
+                raise
+        else:
+            return value, at + length
+    raise TooLarge
+
+
+class Members:
+    """Iterates over the members of an array or object that is too large to decode at once.
+
+    An object's member is included if it is an object, or if ``holds_entries`` accepts its key. After the iteration,
+    ``at`` is the offset of the container's end.
+    """
+
+    def __init__(self, text: str, at: int, holds_entries: Callable[[str], bool]) -> None:
+        self._text, self._holds_entries = text, holds_entries
+        self.at = at
+
+    def __iter__(self) -> Iterator[Any]:
+        try:
+            yield from self._container(0)
+        except InvalidInput:
+            raise
+        except TooLarge:
+            raise self._error(f"an entry is larger than {WINDOWS[-1] >> 20} MiB") from None
+        except (ValueError, RecursionError):
+            raise self._error("the JSON document is invalid or cut off") from None
+
+    def _container(self, depth: int) -> Iterator[Any]:
+        closing = {"[": "]", "{": "}"}.get(self._peek())
+        if closing is None or depth > _DEPTH:
+            raise TooLarge
+        self.at += 1
+        for count in itertools.count():
+            check_count(count)
+            if self._peek() == closing:
+                break
+            wanted = closing == "]" or self._holds_entries(str(self._value())) or self._peek() == "{"
+            try:
+                value = self._value()
+            except TooLarge:
+                if not wanted:
+                    raise
+                yield from self._container(depth + 1)
+            else:
+                if wanted:
+                    yield value
+        self.at += 1
+
+    def _peek(self) -> str:
+        """Skip separators and return the next character."""
+        if gap := _GAP.match(self._text, self.at):
+            self.at = gap.end()
+        return self._text[self.at : self.at + 1]
+
+    def _value(self) -> Any:
+        self._peek()
+        value, self.at = decode(self._text, self.at)
+        return value
+
+    def _error(self, message: str) -> InvalidInput:
+        line = self._text.count("\n", 0, self.at) + 1
+        return InvalidInput(f"line {line}: {message}", param="from", hint="export one entry per line (JSON Lines)")
