@@ -1,11 +1,24 @@
 # Prometheus alert rules for redrive. Each alert has a first command to run (action) and a runbook.
 # Add this file to rule_files, and test it with: promtool test rules alerts_test.yml
 # The template "q" shell-quotes names, which are user input.
+# Gauges are read with last_over_time(), so that a missed scrape does not reset an alert.
 groups:
   - name: redrive
     rules:
+      # Attempts in the last hour. increase() ignores a new series' first value, which may be a whole outage.
+      # A series is new if some scrape in this hour lacked it (every scrape has redrive_workers) and it did not exist before.
+      - record: redrive:attempts:increase1h
+        expr: |
+          (
+            max_over_time(redrive_attempts_total[1h])
+            and count_over_time(redrive_attempts_total[1h])
+              < ignoring (handler, tenant, destination, outcome, category) group_left count_over_time(redrive_workers[1h])
+            unless last_over_time(redrive_attempts_total[1h] offset 1h)
+          )
+          or increase(redrive_attempts_total[1h])
+
       - alert: RedriveOldestDueTooOld
-        expr: redrive_oldest_due_age_seconds > 300
+        expr: last_over_time(redrive_oldest_due_age_seconds[5m]) > 300
         for: 5m
         labels: {severity: page}
         annotations:
@@ -16,11 +29,11 @@ groups:
       # The window is an hour because an open circuit breaker may probe only every ten minutes.
       - alert: RedriveDestinationFailing
         expr: |
-          sum by (handler, tenant, destination) (
-            increase(redrive_attempts_total{outcome=~"retryable|permanent|unknown", category!~"http_429|retry_requested"}[1h])
+          sum without (outcome, category) (
+            redrive:attempts:increase1h{outcome=~"retryable|permanent|unknown", category!~"http_429|retry_requested"}
           )
-          / sum by (handler, tenant, destination) (increase(redrive_attempts_total[1h])) > 0.5
-          and sum by (handler, tenant, destination) (increase(redrive_attempts_total[1h])) > 4
+          / sum without (outcome, category) (redrive:attempts:increase1h) > 0.5
+          and sum without (outcome, category) (redrive:attempts:increase1h) > 4
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -35,14 +48,14 @@ groups:
 
       - alert: RedriveAttemptsWithoutDeliveries
         expr: |
-          sum by (handler) (increase(redrive_attempts_total[1h])) > 100
+          sum without (tenant, destination, outcome, category) (redrive:attempts:increase1h) > 100
           and 10 * (
-            sum by (handler) (
-              increase(redrive_attempts_total{outcome=~"delivered|no_op", category!="receiver_duplicate"}[1h])
+            sum without (tenant, destination, outcome, category) (
+              redrive:attempts:increase1h{outcome=~"delivered|no_op", category!="receiver_duplicate"}
             )
-            or 0 * sum by (handler) (increase(redrive_attempts_total[1h]))
+            or 0 * sum without (tenant, destination, outcome, category) (redrive:attempts:increase1h)
           )
-          < sum by (handler) (increase(redrive_attempts_total[1h]))
+          < sum without (tenant, destination, outcome, category) (redrive:attempts:increase1h)
         for: 15m
         labels: {severity: page}
         annotations:
@@ -62,7 +75,7 @@ groups:
           runbook: docs/metrics.md#redrivedeadlettersgrowing
 
       - alert: RedriveDestinationPausedTooLong
-        expr: redrive_destination_paused == 1
+        expr: last_over_time(redrive_destination_paused[5m]) == 1
         for: 1d
         labels: {severity: ticket}
         annotations:
@@ -72,7 +85,7 @@ groups:
           runbook: docs/metrics.md#redrivedestinationpausedtoolong
 
       - alert: RedriveEverythingPaused
-        expr: redrive_pauses{over="all"} > 0
+        expr: last_over_time(redrive_pauses{over="all"}[5m]) > 0
         for: 1h
         labels: {severity: page}
         annotations:
@@ -81,7 +94,7 @@ groups:
           runbook: docs/metrics.md#redriveeverythingpaused
 
       - alert: RedriveReleaseHalted
-        expr: redrive_releases{state="halted"} > 0
+        expr: last_over_time(redrive_releases{state="halted"}[5m]) > 0
         for: 15m
         labels: {severity: ticket}
         annotations:
@@ -99,7 +112,7 @@ groups:
           runbook: docs/metrics.md#redriveleasesexpiring
 
       - alert: RedriveSchedulerStalled
-        expr: time() - redrive_scheduler_last_tick_timestamp_seconds > 300
+        expr: time() - last_over_time(redrive_scheduler_last_tick_timestamp_seconds[5m]) > 300
         for: 5m
         labels: {severity: page}
         annotations:
@@ -127,8 +140,12 @@ groups:
           action: redrive retention check {{ $labels.policy }}
           runbook: docs/metrics.md#redrivesweepmetricsdown
 
+      # Each environment seen in the last week is checked separately.
       - alert: RedriveMetricsAbsent
-        expr: absent(redrive_build_info)
+        expr: |
+          max by (job, environment) (last_over_time(redrive_build_info[7d]))
+          unless max by (job, environment) (redrive_build_info)
+          or absent_over_time(redrive_build_info[7d])
         for: 5m
         labels: {severity: page}
         annotations:

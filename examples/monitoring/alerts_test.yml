@@ -1,11 +1,12 @@
 # promtool test rules alerts_test.yml: each alert fires when it should, and stays quiet when it should not.
+# "stale" is a missed scrape.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:
   - name: unclaimed work
     interval: 1m
     input_series:
-      - {series: redrive_oldest_due_age_seconds, values: "0+60x20"}
+      - {series: redrive_oldest_due_age_seconds, values: "0+60x12 stale 840+60x6"}
       - {series: redrive_build_info, values: "1x20"}
     alert_rule_test:
       - {alertname: RedriveOldestDueTooOld, eval_time: 8m, exp_alerts: []}
@@ -111,8 +112,8 @@ tests:
   - name: pauses that were forgotten
     interval: 1m
     input_series:
-      - {series: 'redrive_destination_paused{tenant="default", destination="acme", why="paused"}', values: "1x1600"}
-      - {series: 'redrive_pauses{over="all"}', values: "0x60 1x100 0x1600"}
+      - {series: 'redrive_destination_paused{tenant="default", destination="acme", why="paused"}', values: "1x800 stale 1x800"}
+      - {series: 'redrive_pauses{over="all"}', values: "0x60 1x50 stale 1x48 0x1600"}
       - {series: 'redrive_pauses{over="tenant"}', values: "1x1600"}
     alert_rule_test:
       - {alertname: RedriveDestinationPausedTooLong, eval_time: 23h, exp_alerts: []}
@@ -138,7 +139,7 @@ tests:
   - name: a halted replay
     interval: 1m
     input_series:
-      - {series: 'redrive_releases{state="halted"}', values: "0x10 1x30"}
+      - {series: 'redrive_releases{state="halted"}', values: "0x10 1x12 stale 1x16"}
       - {series: 'redrive_releases{state="releasing"}', values: "1x40"}
     alert_rule_test:
       - {alertname: RedriveReleaseHalted, eval_time: 20m, exp_alerts: []}
@@ -169,7 +170,7 @@ tests:
   - name: a stalled scheduler
     interval: 1m
     input_series:
-      - {series: redrive_scheduler_last_tick_timestamp_seconds, values: "0+60x10 600x20"}
+      - {series: redrive_scheduler_last_tick_timestamp_seconds, values: "0+60x10 600x11 stale 600x7"}
     alert_rule_test:
       - {alertname: RedriveSchedulerStalled, eval_time: 10m, exp_alerts: []}
       - alertname: RedriveSchedulerStalled
@@ -230,3 +231,62 @@ tests:
               summary: The overdue rows of policy notes cannot be counted.
               action: redrive retention check notes
               runbook: docs/metrics.md#redrivesweepmetricsdown
+
+  - name: a sudden outage, beside old failures, an expired series and a healthy environment
+    interval: 1m
+    input_series:
+      - {series: 'redrive_workers{job="live"}', values: "1x75 stale 1x80"}
+      - {series: 'redrive_workers{job="staging"}', values: "1x157"}
+      - series: redrive_attempts_total{job="live", handler="webhook", destination="crm", outcome="delivered", category="ok"}
+        values: "900x75 stale 900x80"
+      - series: redrive_attempts_total{job="live", handler="webhook", destination="crm", outcome="permanent", category="http_4xx"}
+        values: "_x70 200x5 stale 200x80"
+      - series: redrive_attempts_total{job="live", handler="webhook", destination="old", outcome="permanent", category="http_4xx"}
+        values: "500x75 stale 500x80"
+      - series: redrive_attempts_total{job="live", handler="webhook", destination="expired", outcome="permanent", category="http_4xx"}
+        values: "500x65 stale"
+      - series: redrive_attempts_total{job="staging", handler="webhook", destination="crm", outcome="delivered", category="ok"}
+        values: "0+100x157"
+    alert_rule_test:
+      - {alertname: RedriveDestinationFailing, eval_time: 30m, exp_alerts: []}
+      - alertname: RedriveDestinationFailing
+        eval_time: 81m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: live, handler: webhook, destination: crm}
+            exp_annotations:
+              summary: 100% of attempts for webhook crm failed in the last hour.
+              action: redrive why --destination='crm'
+              runbook: docs/metrics.md#redrivedestinationfailing
+      - alertname: RedriveAttemptsWithoutDeliveries
+        eval_time: 86m
+        exp_alerts:
+          - exp_labels: {severity: page, job: live, handler: webhook}
+            exp_annotations:
+              summary: 200 attempts for webhook in the last hour, and fewer than 10% delivered anything new.
+              action: redrive doctor
+              runbook: docs/metrics.md#redriveattemptswithoutdeliveries
+      - {alertname: RedriveDestinationFailing, eval_time: 135m, exp_alerts: []}
+
+  - name: one environment disappears while another is redeployed
+    interval: 1m
+    input_series:
+      - {series: 'redrive_build_info{environment="production", instance="a"}', values: "1x10 stale"}
+      - {series: 'redrive_build_info{environment="staging", instance="b", version="1"}', values: "1x10 stale"}
+      - {series: 'redrive_build_info{environment="staging", instance="c", version="2"}', values: "_x12 1x20"}
+    alert_rule_test:
+      - alertname: RedriveMetricsAbsent
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: page, environment: production}
+            exp_annotations: &absent
+              summary: Metrics from redrive are missing, so its other alerts cannot fire.
+              action: redrive status
+              runbook: docs/metrics.md#redrivemetricsabsent
+
+  - name: an exporter that was never scraped
+    interval: 1m
+    alert_rule_test:
+      - alertname: RedriveMetricsAbsent
+        eval_time: 6m
+        exp_alerts:
+          - {exp_labels: {severity: page}, exp_annotations: *absent}

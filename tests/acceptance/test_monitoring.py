@@ -24,6 +24,7 @@ ROOT = Path(__file__).parents[2]
 MONITORING = ROOT / "examples" / "monitoring"
 DASHBOARDS = ("fleet.json", "destinations.json")
 RULE = re.compile(r"- alert: (\w+)\n(.*?)(?=\n\s*- alert: |\Z)", re.DOTALL)
+RECORD = re.compile(r"- record: (\S+)\n +expr: \|\n(.*?)\n\n", re.DOTALL)
 MATCHER = re.compile(r'(\w+)\s*(?:=~|!~|!=|=)\s*"([^"]*)"')
 GROUPED = re.compile(r"\b(?:by|without|on|ignoring)\s*\(([^)]*)\)")
 SHOWN = re.compile(r"\{\{\s*(?:\$labels\.)?(\w+)\s*\}\}")
@@ -58,7 +59,10 @@ def page(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Page]:
 
 def queries() -> Iterator[tuple[str, str, set[str]]]:
     """Where each query stands, what it is, and the labels that are shown of its answer."""
-    for name, rule in RULE.findall((MONITORING / "alerts.yml").read_text()):
+    rules = (MONITORING / "alerts.yml").read_text()
+    for name, expression in RECORD.findall(rules):
+        rules = rules.replace(name, expression)
+    for name, rule in RULE.findall(rules):
         head, _, told = rule.partition("annotations:")
         yield name, head.partition("expr:")[2].partition("\n        for:")[0], set(SHOWN.findall(told))
     for name in DASHBOARDS:
@@ -94,7 +98,7 @@ def test_every_query_asks_for_what_is_exported(page: Page) -> None:
             wrong.append(f"{where}: no metric {missing}")
             continue
         asked |= names
-        known = set().union(*(page.metrics[name].labels for name in names))
+        known = {"job"}.union(*(page.metrics[name].labels for name in names))
         matched = MATCHER.findall(query)
         grouped = {label.strip() for group in GROUPED.findall(query) for label in group.split(",")}
         if odd := {label for label, _ in matched} | grouped | shown - {"value"}:

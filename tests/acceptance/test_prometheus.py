@@ -1,0 +1,69 @@
+"""A real Prometheus server scrapes the exporter and evaluates the example alert rules."""
+
+import json
+import re
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+from urllib.parse import urlencode
+from urllib.request import urlopen
+
+import pytest
+from tests.acceptance.cli_rig import LOCAL, SECRET, ok, receiver, spawn, until
+from tests.services.needs import required
+from tests.services.process import free_port
+
+from redrive import Redrive
+
+ALERTS = Path(__file__).parents[2] / "examples" / "monitoring" / "alerts.yml"
+
+
+def start_monitoring(stack: ExitStack, directory: Path) -> str:
+    """Start the exporter and Prometheus, and return the address of Prometheus. Only ``for`` is changed in the rules."""
+    target, address = (f"127.0.0.1:{free_port()}" for _ in range(2))
+    config = {
+        "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+        "rule_files": ["alerts.yml"],
+        "scrape_configs": [{"job_name": "redrive", "static_configs": [{"targets": [target]}]}],
+    }
+    (directory / "prometheus.yml").write_text(json.dumps(config))
+    (directory / "alerts.yml").write_text(re.sub(r"for: \w+", "for: 3s", ALERTS.read_text()))
+    stack.callback(stack.enter_context(spawn("metrics", "--listen", target, cwd=directory)).kill)
+    program = Path(required("promtool")).with_name("prometheus")
+    options = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address={address}"]
+    stack.callback(stack.enter_context(subprocess.Popen([program, *options], cwd=directory)).kill)
+    return address
+
+
+def query(address: str, expression: str) -> list[float] | None:
+    """Return the values of an instant query, or None while Prometheus is starting."""
+    try:
+        with urlopen(f"http://{address}/api/v1/query?{urlencode({'query': expression})}", timeout=20) as response:
+            return [float(sample["value"][1]) for sample in json.load(response)["data"]["result"]]
+    except OSError:
+        return None
+
+
+@pytest.mark.promise("alerts-fire")
+@pytest.mark.full
+def test_a_sudden_outage_fires_the_destination_alert(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOOK_SECRET", SECRET)
+    alert = 'ALERTS{alertname="RedriveDestinationFailing", destination="crm", alertstate="firing"}'
+    with receiver() as crm, ExitStack() as stack:
+        Path("redrive.toml").write_text(LOCAL.format(port=crm.port))
+        ok("init")
+        ok("destination", "add", "crm", crm.url("/hooks"), "--allow-http", "--secret", "env:HOOK_SECRET")
+        ok("publish", "order.paid", "{}", "--event-id", "healthy")
+        ok("worker", "--burst")
+        prometheus = start_monitoring(stack, tmp_path)
+        until(lambda: query(prometheus, "count_over_time(redrive_attempts_total[1h]) > 4"))
+        assert query(prometheus, alert) == []
+
+        crm.answers["/hooks"] = 400
+        with Redrive() as app:
+            for number in range(200):
+                app.publish("order.paid", {}, event_id=str(number))
+        ok("worker", "--burst")
+        until(lambda: query(prometheus, alert))
+        until(lambda: query(prometheus, 'redrive:attempts:increase1h{outcome!="delivered"}') == [200])
