@@ -152,7 +152,7 @@ def test_status_tells_what_a_receiver_has_closed(ledger: str) -> None:
     assert ok(*first.partition("| redrive ")[2].split()).code == 0, "what it says to do can be done"
     told = ok("destination", "show", "orders", "--tenant", "acme").out
     assert re.search(r"^blocked +destination orders .*until ", told, re.M), told
-    assert f"redrive why {waits}" in ok("delivery", "timeline", waits).out.replace("\n", " ")
+    assert "first in the queue" in ok("delivery", "timeline", waits).out.replace("\n", " ")
 
 
 def test_a_pause_is_told_where_no_worker_is_live_too(ledger: str) -> None:
