@@ -1,6 +1,6 @@
 # Run `make` to list the targets.
 .DEFAULT_GOAL := help
-.PHONY: help setup demo sweep test test-full check docs lock bench bench-growth bench-recovery bench-api bench-console bench-sweep bench-mechanisms pictures clean
+.PHONY: help setup demo sweep test test-full check docs lock bench bench-growth bench-recovery bench-api bench-console bench-sweep bench-mechanisms bench-tuning pictures clean
 PY := .venv/bin/python
 
 help: ## List the targets
@@ -64,6 +64,10 @@ bench-mechanisms: ## Compare the worker mechanisms, and benchmark sending to, co
 	@tools/setup --bench
 	@tools/setup --services
 	@set -e; for script in benchmarks/mechanisms.py benchmarks/bridge*.py; do $(PY) $$script; done
+
+bench-tuning: ## Benchmark the tools for tuning retry policies
+	@tools/setup --bench
+	@$(PY) benchmarks/tune.py
 
 pictures: ## Regenerate the console screenshots in docs/pictures
 	@tools/setup

@@ -33,6 +33,7 @@ AT_THE_LEDGER: Final = {
     "worker": (),
     "metrics": (),
     "verify": (),
+    "tune": (),
     "purge": (),
     "dead import": ("orders",),
     "backup": ("copy.db",),

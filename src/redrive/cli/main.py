@@ -131,6 +131,7 @@ _SECTIONS: Final = {
         "delivery": "delivery",
         "timeline": "timeline",
         "doctor": "doctor",
+        "tune": "tune",
         "figures": "why",
         "metrics": "metrics",
         "envelope": "envelope",

@@ -9,6 +9,7 @@ from redrive.console.formatting import clock
 from redrive.domain.gates import Rate
 from redrive.domain.release import Progress
 from redrive.insight.destination_health import Slice
+from redrive.insight.tuning.survival import Curve
 
 _PRECISE_US: Final = 600_000_000
 """Ranges shorter than this show seconds on the axis."""
@@ -16,6 +17,7 @@ _BAR_US: Final = 10_000_000
 _MAX_BARS: Final = 36
 _MIN_BARS: Final = 12
 """Minimum number of 10-second bars in a replay chart. ``_MAX_BARS`` is the maximum."""
+_MAX_TICKS: Final = 12
 _LABEL_FLIP_PERCENT: Final = 60.0
 """Position, in percent of the width, beyond which a marker's label moves to its left."""
 
@@ -52,6 +54,31 @@ class Lines(NamedTuple):
     median: str
     high: str
     """SVG points of the p95 line. ``median`` has the same format."""
+
+
+class Steps(NamedTuple):
+    """A step chart of cumulative recovery by attempt. Positions are in percent of the width."""
+
+    points: str
+    """SVG points in a view box of 100 by 100."""
+    ticks: tuple[tuple[int, float], ...]
+    """Attempt numbers and their positions."""
+    mark: float | None
+
+    @property
+    def left(self) -> bool:
+        """Whether the marker's label is drawn on its left."""
+        return self.mark is not None and self.mark > _LABEL_FLIP_PERCENT
+
+
+def steps(curve: Curve, cap: int | None) -> Steps:
+    """Build the recovery chart, with an optional marker at the attempt ``cap``."""
+    attempts = range(1, len(curve.recovered))
+    width = 100 / len(attempts)
+    points = (f"{edge * width:.2f},{100 - 100 * curve.recovered[n]:.2f}" for n in attempts for edge in (n - 1, n))
+    centres = {n: round((n - 0.5) * width, 2) for n in attempts}
+    ticks = tuple(centres.items())[:: -(-len(attempts) // _MAX_TICKS)]
+    return Steps(" ".join(points), ticks, None if cap is None else centres[cap])
 
 
 def bars(slices: Sequence[Slice], now: int, mark_at: int | None = None, planned: int = 0) -> Bars:

@@ -7,17 +7,22 @@ from typing import Final, NamedTuple
 
 from starlette.responses import Response
 
-from redrive.console.charts import bars, lines
+from redrive.console.charts import Steps, bars, lines, steps
 from redrive.console.formatting import clock, dated, minute, plural, said, sentence, tries_again
 from redrive.console.pages.home import Headline, failure, link, reason, sign, waiting
 from redrive.console.request_context import Visit
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.policy import Policy
 from redrive.domain.values import check_reason, duration_us
 from redrive.errors import NotFound
 from redrive.insight.overview import Overview
 from redrive.insight.situation import Does, Standing
+from redrive.insight.tuning.advice import Advice, advise
+from redrive.insight.tuning.history import read_histories
+from redrive.insight.tuning.recovery import Recovery
 from redrive.ledger.limits.gates import ANSWERS, OPERATOR, GateView
 from redrive.ledger.records import TimelineEntry
+from redrive.ledger.stats.attempt_history import Selection
 from redrive.operations.history import History
 from redrive.webhooks.privileged_settings import may_set_all
 from redrive.webhooks.url import parse_url
@@ -36,6 +41,14 @@ class Trial(NamedTuple):
     shows: str
     said: str
     """The result as text, such as ``failed: status 401 after 2 ms``."""
+
+
+class RecoveryPanel(NamedTuple):
+    """The recovery curve of a destination's newest deliveries."""
+
+    estimate: Recovery
+    advice: Advice
+    chart: Steps
 
 
 def listed(visit: Visit) -> Response:
@@ -111,6 +124,7 @@ def show(visit: Visit) -> Response:
         chart=bars(slices, visit.now, mark),
         happened="" if mark is None else f"{minute(mark, visit.now).removesuffix(' UTC')} {happened}",
         times=lines(slices),
+        recovery=_recovery(visit, None if registered is None else registered.settings.policy),
         registered=registered,
         origin=parse_url(registered.settings.url).origin if registered is not None else None,
         whose=visit.whose(standing.destination),
@@ -122,6 +136,20 @@ def show(visit: Visit) -> Response:
         tested=tested,
         why=reason(standing),
     )
+
+
+def _recovery(visit: Visit, policy: Policy | None) -> RecoveryPanel | None:
+    """Estimate recovery from one page of history, or return None if it has no retries.
+
+    If several handlers call the destination, use the one with the most failures.
+    """
+    histories = read_histories(visit.app.ledger, Selection(_id(visit), tenant=visit.tenant), max_pages=1)
+    estimate = Recovery(histories[0], policy) if histories else None
+    if estimate is None or estimate.last_attempt == 1:
+        return None
+    advice = advise(estimate)
+    cap = None if advice.recommendation is None else advice.recommendation.max_attempts
+    return RecoveryPanel(estimate, advice, steps(estimate.attempt_curve, cap))
 
 
 def gate_at(visit: Visit, gate: Gate) -> GateView | None:

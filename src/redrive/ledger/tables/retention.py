@@ -15,7 +15,7 @@ from dataclasses import dataclass, fields
 from typing import Any, Final, Self
 
 from redrive.domain.delivery import Disposition
-from redrive.domain.units import DAY, HOUR
+from redrive.domain.units import DAY, HOUR, duration_text
 from redrive.domain.values import duration_us
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.records import Record
@@ -29,8 +29,6 @@ SHORTEST: Final = HOUR
 """Minimum retention period. It equals the longest lease, so no worker is still due to report an outcome."""
 ENDED: Final = (Disposition.DELIVERED, Disposition.NO_OP, Disposition.DEAD, Disposition.CANCELLED)
 """The final states, in the order of the SQL statements' parameters."""
-
-_UNITS: Final = (("d", DAY), ("h", HOUR), ("m", HOUR // 60), ("s", 1_000_000), ("ms", 1000), ("us", 1))
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,11 +55,11 @@ class RetentionRules(Record):
     def __post_init__(self) -> None:
         for name, kept in self.items():
             if kept is not None and kept < SHORTEST:
-                raise ConfigError(f"retention: {name} must be at least {_text(SHORTEST)}", param="retention")
+                raise ConfigError(f"retention: {name} must be at least {duration_text(SHORTEST)}", param="retention")
         longest = self.longest
         if self.identity is not None and self.identity < longest:
             raise ConfigError(
-                f"retention: identity must be at least {_text(longest)}, as long as deliveries are kept",
+                f"retention: identity must be at least {duration_text(longest)}, as long as deliveries are kept",
                 param="retention",
                 hint="identity is how long idempotency keys are remembered after a delivery is deleted",
             )
@@ -130,18 +128,12 @@ class RetentionRules(Record):
             return "idempotency keys never expire"
         if self.identity is None:
             return "idempotency keys never expire, even after their deliveries are deleted"
-        each = [(_text(kept + self.identity), d.label) for d in ENDED if (kept := self.of(d)) is not None]
+        each = [(duration_text(kept + self.identity), d.label) for d in ENDED if (kept := self.of(d)) is not None]
         told = ", ".join(f"{text} after it ended as {label}" for text, label in each)
         return f"a delivery's idempotency key expires {told}"
 
     def __str__(self) -> str:
-        return ", ".join(f"{name}={FOREVER if kept is None else _text(kept)}" for name, kept in self.items())
-
-
-def _text(us: int) -> str:
-    """Format a duration for :func:`duration_us`, in the largest unit that represents it exactly."""
-    unit, size = next((unit, size) for unit, size in _UNITS if us % size == 0)
-    return f"{us // size}{unit}"
+        return ", ".join(f"{name}={FOREVER if kept is None else duration_text(kept)}" for name, kept in self.items())
 
 
 @dataclass(frozen=True, slots=True)

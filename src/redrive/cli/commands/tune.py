@@ -1,0 +1,209 @@
+"""``tune``: recommend retry budgets from the ledger's history."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+from typing import Annotated
+from urllib.parse import urlsplit
+
+import typer
+
+from redrive.cli.command import command
+from redrive.cli.filters import destination_id
+from redrive.cli.output import Output, safe
+from redrive.cli.session import Session
+from redrive.cli.values import complete_destination, complete_handler
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.instants import read_past
+from redrive.errors import InvalidInput, NotFound
+from redrive.insight.tuning.advice import TARGET, advise
+from redrive.insight.tuning.history import History, read_histories
+from redrive.insight.tuning.recovery import Recovery
+from redrive.ledger.queries.criteria import DeliveryFilter
+from redrive.ledger.stats.attempt_history import Selection
+from redrive.simulation import report
+from redrive.simulation.tuning import change, page
+from redrive.simulation.tuning.export import scenario_text
+from redrive.simulation.tuning.finding import Finding, Table, overview
+
+DestinationName = Annotated[
+    str | None,
+    typer.Option(
+        "--destination", help="Only deliveries to this destination", metavar="NAME", autocompletion=complete_destination
+    ),
+]
+Handler = Annotated[
+    str | None,
+    typer.Option("--handler", help="Only jobs of this handler", metavar="NAME", autocompletion=complete_handler),
+]
+Tenant = Annotated[str | None, typer.Option("--tenant", help="Only this tenant (default: all tenants)", metavar="NAME")]
+Since = Annotated[
+    str | None,
+    typer.Option(
+        "--since", help="Earliest enqueue time: a timestamp, or an age such as 30d (default: all)", metavar="TIME"
+    ),
+]
+Target = Annotated[
+    float, typer.Option("--target", help="Percentage of recoveries to capture, from 50 to 100", metavar="PERCENT")
+]
+TouchCost = Annotated[
+    int,
+    typer.Option(
+        "--touch-cost",
+        help="Raise the cap where fewer than N extra attempts prevent a dead letter",
+        metavar="N",
+        min=0,
+        max=1_000_000,
+    ),
+]
+ScenarioFile = Annotated[
+    Path | None,
+    typer.Option(
+        "--save-scenario", help="Write a new scenario file for redrive simulate, without payloads", metavar="FILE"
+    ),
+]
+HtmlFile = Annotated[
+    Path | None, typer.Option("--html", help="Write a report with charts; requires the reports extra", metavar="FILE")
+]
+
+
+def register(app: typer.Typer) -> None:
+    """Add this module's command to the top-level ``redrive`` command group."""
+    command(app, "tune")(tune)
+
+
+def tune(
+    session: Session,
+    *,
+    destination: DestinationName = None,
+    handler: Handler = None,
+    tenant: Tenant = None,
+    since: Since = None,
+    target: Target = 100 * TARGET,
+    touch_cost: TouchCost = 0,
+    save_scenario: ScenarioFile = None,
+    html: HtmlFile = None,
+) -> int | None:
+    """Recommend the smallest retry budget that the ledger's history supports.
+
+    Shows how failed deliveries recovered by attempt and by age, counting each outage once, and prints the change to
+    make. Changes nothing, and is safe while workers run. Without a filter, lists every destination and handler.
+
+    Example: redrive tune --destination orders --since 90d --html tuning.html
+    """
+    if not 50 <= target <= 100:
+        raise InvalidInput(
+            "--target must be a percentage from 50 to 100", param="target", hint="for example --target 99.9"
+        )
+    if html is not None:
+        report.prepare(html)
+    out, ledger = session.out, session.app().ledger
+    filters = DeliveryFilter(destination=destination_id(session, destination, tenant), handler=handler, tenant=tenant)
+    selection = Selection(filters.destination, handler, tenant, read_past(since, session.now(), "since") or 0)
+    with out.progress("reading deliveries") as progress:
+        histories = read_histories(ledger, selection, progress=progress)
+    if not histories:
+        if unknown := session.operations.naming.unknown(filters):
+            raise unknown
+        if html or save_scenario:
+            raise NotFound("there is no history to write", hint="widen the filters, or wait for more deliveries")
+    findings = []
+    with out.progress("analysing") as progress:
+        for history in histories:
+            findings.append(_analyse(session, history, target / 100, touch_cost))
+            progress(len(findings), len(histories))
+    if save_scenario is not None:
+        _save_scenario(session, findings, save_scenario)
+    if html is not None:
+        report.write(html, page.render(findings))
+        out.note(f"wrote {html}")
+    if out.is_table:
+        _print(out, findings)
+    else:
+        out.records(finding.as_dict() for finding in findings)
+    return 0
+
+
+def _analyse(session: Session, history: History, target: float, touch_cost: int) -> Finding:
+    destination = None
+    if has_registered_destinations(history.handler):
+        destination = session.app().destinations.get(next(iter(history.timelines)))
+    recovery = Recovery(history, None if destination is None else destination.settings.policy)
+    advice = advise(recovery, target, touch_cost)
+    if advice.recommendation is None:
+        return Finding(destination, recovery, advice, None)
+    policy = advice.recommendation.applied_to(recovery.policy)
+    if policy == recovery.policy:
+        step = change.UNCHANGED
+    elif destination is None:
+        step = change.for_handler(history.handler, history.timelines, policy)
+    else:
+        step = change.for_destination(destination, policy, _connection(session))
+    return Finding(destination, recovery, advice, step)
+
+
+def _connection(session: Session) -> list[str]:
+    """Return the quoted options with which another command reaches the same ledger, without revealing a password."""
+    given = {**session.flags, "config": session.config, "profile": session.profile}
+    quoted = {name: shlex.quote(value) for name, value in given.items() if value is not None}
+    url = urlsplit(session.flags.get("ledger", ""))
+    if url.password or "password" in url.query:
+        quoted["ledger"] = '"${LEDGER_URL:?}"'
+    return [f"--{name} {value}" for name, value in quoted.items()]
+
+
+def _save_scenario(session: Session, findings: list[Finding], path: Path) -> None:
+    if len(findings) > 1:
+        raise InvalidInput(
+            f"a scenario describes one destination or handler, but {len(findings):,} match",
+            param="save_scenario",
+            hint="choose one with --destination or --handler",
+        )
+    app, history = session.app(), findings[0].recovery.history
+    scopes = [Gate(GateKind.HANDLER, history.handler)]
+    if len(history.timelines) == 1:
+        scopes.insert(0, Gate(GateKind.DESTINATION, next(iter(history.timelines))))
+    limited = {one.gate: one for one in app.limits.list() if one.rate or one.concurrency}
+    limits = next((limited[scope] for scope in scopes if scope in limited), None)
+    text = scenario_text(findings[0], app.worker_settings.breaker, limits)
+    try:
+        with path.open("x", encoding="utf-8") as file:
+            file.write(text)
+    except OSError as exc:
+        hint = "give --save-scenario the path of a new file in a writable directory"
+        raise InvalidInput(f"cannot write {path}: {exc.strerror}", param="save_scenario", hint=hint) from None
+    session.out.note(f"wrote {path}; run it with: redrive simulate {shlex.quote(str(path))}")
+
+
+def _print(out: Output, findings: list[Finding]) -> None:
+    if not findings:
+        out.note("there is no history to analyse: no delivery matches, or all are older than the retention period")
+        return
+    if len(findings) > 1:
+        _print_table(out, overview(findings))
+        out.note("for the evidence and the change to make, add --destination NAME or --handler NAME")
+        return
+    (finding,) = findings
+    out.line(f"Retry budget of {finding.title}", style="bold")
+    out.facts(finding.facts())
+    for table in finding.tables():
+        out.line("")
+        out.line(f"{table.title} (percentages count each incident once)", style="bold")
+        _print_table(out, table)
+    out.line("")
+    for line in finding.conclusion():
+        out.line(line, style="green" if finding.advice.recommendation else "yellow")
+    for caveat in finding.advice.caveats:
+        out.line(f"Note: {caveat.message}")
+    if finding.change is not None:
+        out.line("")
+        out.line(finding.change.instruction)
+        if finding.change.text:
+            out.raw(f"  {safe(finding.change.text)}")
+
+
+def _print_table(out: Output, table: Table) -> None:
+    head = [name.upper() for name in table.head]
+    out.table(head, table.rows, right=head[1:])

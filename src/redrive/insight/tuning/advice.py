@@ -1,0 +1,239 @@
+"""Chooses the smallest retry budget that the history supports, or explains why it supports none."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from typing import Final
+
+from redrive.domain.policy import Policy
+from redrive.insight.tuning.history import Fate
+from redrive.insight.tuning.recovery import AGES_US, EXHAUSTED, MIN_INCIDENTS, Recovery, age_bracket
+from redrive.insight.tuning.survival import EPSILON, interval
+from redrive.ledger.records import Record
+from redrive.ledger.times import span, utc
+
+TARGET: Final = 0.99
+_PLATEAU: Final = 3
+"""Attempts that must be observed beyond a cap before the remaining failures are considered persistent."""
+_BLOCKED_SHARE: Final = 0.25
+"""Warn if blocked retries account for more than this share of the time between attempts."""
+
+
+class Verdict(enum.StrEnum):
+    """Whether the history supports a recommendation. The values appear in JSON output."""
+
+    RECOMMENDED = "recommended"
+    NO_RETRYABLE_FAILURES = "no_retryable_failures"
+    TOO_THIN = "too_thin"
+    NO_RECOVERIES = "no_recoveries"
+    CUT_OFF = "cut_off"
+    UNFINISHED = "unfinished"
+
+
+@dataclass(frozen=True, slots=True)
+class Caveat(Record):
+    """A limit of the evidence, or a risk of following the advice."""
+
+    code: str
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class Budget(Record):
+    """A recommended retry budget, and its effect had it applied to the history."""
+
+    max_attempts: int
+    cap_us: int
+    max_age_us: int
+    attempts_interval: tuple[int, int] | None
+    """95% interval of the number of attempts that reaches the target."""
+    captured: float
+    attempts_saved: int
+    recoveries_lost: int
+
+    def applied_to(self, policy: Policy) -> Policy:
+        """Return ``policy`` with this budget."""
+        return replace(policy, max_attempts=self.max_attempts, cap=self.cap_us, max_age=self.max_age_us)
+
+
+@dataclass(frozen=True, slots=True)
+class Advice(Record):
+    """The conclusion from one history."""
+
+    verdict: Verdict
+    summary: str
+    recommendation: Budget | None
+    caveats: tuple[Caveat, ...]
+
+
+def advise(recovery: Recovery, target: float = TARGET, touch_cost: int = 0) -> Advice:
+    """Recommend the smallest budget that captures a share of the recoveries.
+
+    Args:
+        recovery: The estimates to use.
+        target: The share of recoveries to capture, above 0 and at most 1.
+        touch_cost: The cost of handling a dead letter, in attempts. Further attempts are added if they cost less than
+            the dead letters that they prevent. Defaults to 0, which adds none.
+    """
+    attempts = recovery.attempt_curve.reaches(target)
+    caveats = tuple(_evidence_caveats(recovery))
+    if objection := _too_little(recovery) or _cut_off(recovery, attempts, target):
+        return Advice(*objection, None, caveats)
+    budget = _budget(recovery, _cheapest(recovery, attempts, touch_cost), target)
+    summary = (
+        f"Counting each incident once, {budget.max_attempts} attempts capture {budget.captured:.1%} of recoveries, "
+        f"with a backoff ceiling of {span(budget.cap_us)} and an age budget of {span(budget.max_age_us)}."
+    )
+    return Advice(Verdict.RECOMMENDED, summary, budget, (*_risks(recovery, budget, target), *caveats))
+
+
+def _too_little(recovery: Recovery) -> tuple[Verdict, str] | None:
+    """Explain why there are too few observations, or return None if there are enough."""
+    if not recovery.history.totals.failed_first:
+        return Verdict.NO_RETRYABLE_FAILURES, "Cannot tell: no retryable failure has used an attempt."
+    if recovery.recovered_incidents >= MIN_INCIDENTS:
+        return None
+    if recovery.incidents >= MIN_INCIDENTS and not recovery.recovered_incidents:
+        return Verdict.NO_RECOVERIES, (
+            f"Cannot tell: no delivery had recovered by attempt {recovery.last_attempt}, where the history ends. "
+            "If these failures can never succeed, classify them as permanent. Otherwise, allow more attempts."
+        )
+    return Verdict.TOO_THIN, (
+        f"Cannot tell: the history is too thin. A recommendation needs {MIN_INCIDENTS} separate incidents with a "
+        f"recovery, and this history has {recovery.recovered_incidents}. Keep the current policy."
+    )
+
+
+def _cut_off(recovery: Recovery, attempts: int, target: float) -> tuple[Verdict, str] | None:
+    """Explain why unobserved recoveries could change the result, or return None if they are unlikely to."""
+    curve = recovery.attempt_curve
+    tolerated = curve.recovered[-1] * (1 / target - 1) + EPSILON
+    replayed = expired = 0.0
+    exhausted_at = 0
+    for failure, weight in recovery.weighted():
+        if failure.fate in EXHAUSTED:
+            exhausted_at = max(exhausted_at, failure.attempts)
+            replayed += weight * failure.replayed
+            expired += weight * (failure.fate == Fate.EXPIRED and failure.attempts < attempts + _PLATEAU)
+    if replayed > tolerated:
+        return Verdict.CUT_OFF, (
+            f"Cannot tell: the history is cut off by the retry budget. {replayed:.1%} of failed deliveries exhausted "
+            "it and succeeded when replayed. Unless they needed a manual fix, raise max_attempts and max_age."
+        )
+    if expired > tolerated:
+        return Verdict.CUT_OFF, (
+            f"Cannot tell: the history is cut off by the age budget. {expired:.1%} of failed deliveries expired before "
+            "recovery levelled off. Raise max_age and collect more history."
+        )
+    if curve.unresolved <= tolerated or exhausted_at >= attempts + _PLATEAU:
+        return None
+    if exhausted_at == recovery.last_attempt:
+        return Verdict.CUT_OFF, (
+            f"Cannot tell: the history is cut off at attempt {exhausted_at}, before recovery levelled off, with "
+            f"{curve.unresolved:.1%} of failed deliveries still failing. Raise max_attempts to at least "
+            f"{attempts + _PLATEAU} and collect more history."
+        )
+    return Verdict.UNFINISHED, (
+        f"Cannot tell yet: {curve.unresolved:.1%} of failed deliveries are still pending, or were stopped, and may "
+        f"need more than {recovery.last_attempt} attempts. Try again when pending deliveries have finished."
+    )
+
+
+def _cheapest(recovery: Recovery, minimum: int, touch_cost: int) -> int:
+    """Return the attempt cap, from ``minimum`` up, with the lowest total cost of attempts and dead letters."""
+    made, recovered = recovery.counts.at_risk(), recovery.counts.recovered
+    caps = range(minimum, recovery.last_attempt + 1)
+    return min(caps, key=lambda cap: sum(made[: cap + 1]) + touch_cost * sum(recovered[cap + 1 :]))
+
+
+def _budget(recovery: Recovery, attempts: int, target: float) -> Budget:
+    """Complete an attempt cap with the smallest backoff ceiling and age budget that lose none of its recoveries."""
+    totals, curve = recovery.history.totals, recovery.attempt_curve
+    observed = max(recovery.policies.values(), key=lambda policy: policy.max_attempts)
+    # A lower ceiling would move attempts earlier, to times at which the history does not show that they succeed.
+    ceiling = max(observed.delay(attempts - 1, 1.0), recovery.policy.floor)
+    schedule = _backoff(observed, attempts, 1.0) + attempts * totals.longest_attempt_us
+    oldest = max(
+        one.age_us for one, _ in recovery.weighted() if one.fate == Fate.RECOVERED and one.attempts <= attempts
+    )
+    max_age = AGES_US[age_bracket(max(oldest, totals.longest_wait_us + schedule) + 1)]
+    if totals.expired_waiting or max(oldest, totals.longest_wait_us) < recovery.policy.max_age < max_age:
+        max_age = max(recovery.policy.max_age, oldest + 1)
+    return Budget(
+        max_attempts=attempts,
+        cap_us=ceiling,
+        max_age_us=max_age,
+        attempts_interval=interval(one.reaches(target) for one in recovery.resamples),
+        captured=round(curve.recovered[attempts] / curve.recovered[-1], 6),
+        attempts_saved=int(sum(recovery.counts.at_risk()[attempts + 1 :])),
+        recoveries_lost=int(sum(recovery.counts.recovered[attempts + 1 :])),
+    )
+
+
+def _backoff(policy: Policy, attempts: int, u: float) -> int:
+    """Return the total delay between ``attempts`` attempts: the shortest if ``u`` is 0, the longest if it is 1."""
+    return sum(policy.delay(attempt, u) for attempt in range(1, attempts))
+
+
+def _risks(recovery: Recovery, budget: Budget, target: float) -> Iterator[Caveat]:
+    arrivals = recovery.history.arrivals
+    before, after = (
+        min(_backoff(policy, policy.max_attempts, 0.5), policy.max_age)
+        for policy in (recovery.policy, budget.applied_to(recovery.policy))
+    )
+    if after < before:
+        yield Caveat(
+            "shorter_cover",
+            f"Retries would end after about {span(after)} instead of {span(before)}, so a longer outage would need a "
+            f"replay. This history spans {span(max(arrivals) - min(arrivals))} and cannot show rarer outages.",
+        )
+    if budget.max_age_us < recovery.policy.max_age:
+        yield Caveat(
+            "shorter_age",
+            f"Deliveries would also expire after {span(budget.max_age_us)} in a backlog, behind a circuit breaker or "
+            "without a worker. Keep the current max_age unless late deliveries are useless.",
+        )
+    lost = budget.recoveries_lost / recovery.fates[Fate.RECOVERED]
+    if lost > 2 * (1 - target):
+        yield Caveat(
+            "large_incident",
+            f"Large incidents count only once. Counted by delivery, this budget would have lost {lost:.1%} of "
+            "recoveries. To cover them, pass --target 100 or --touch-cost.",
+        )
+    if (recovery.recovered_incidents + 1) * (1 - target) < 1:
+        yield Caveat(
+            "small_sample",
+            f"There are too few incidents to confirm the target: the next has up to a 1 in "
+            f"{recovery.recovered_incidents + 1:,} chance of needing more attempts than any so far.",
+        )
+    if exhausted := sum(recovery.fates[fate] for fate in EXHAUSTED):
+        yield Caveat(
+            "unobserved_tail",
+            f"{exhausted:,} of the failed deliveries exhausted the budget. The history cannot show recoveries after "
+            f"attempt {recovery.last_attempt}.",
+        )
+
+
+def _evidence_caveats(recovery: Recovery) -> Iterator[Caveat]:
+    history, totals = recovery.history, recovery.history.totals
+    if history.retained_since is not None:
+        yield Caveat(
+            "retention",
+            f"Deliveries enqueued before {utc(history.retained_since)} are left out, because ledger retention has "
+            "deleted part of that history.",
+        )
+    if excluded := totals.failed_first - recovery.failed:
+        yield Caveat("other_backoff", f"The estimates omit {excluded:,} of the failures, which used another backoff.")
+    if totals.blocked_us > _BLOCKED_SHARE * (totals.blocked_us + totals.backoff_us):
+        yield Caveat(
+            "blocked_retries",
+            "Due retries often waited for a worker, limit, pause or circuit breaker. Without those waits, the same "
+            "outages would use more attempts. Check any change with redrive simulate.",
+        )
+    if totals.expired_waiting:
+        yield Caveat(
+            "expired_waiting",
+            f"{totals.expired_waiting:,} of the deliveries expired while queued or throttled. Do not lower max_age.",
+        )

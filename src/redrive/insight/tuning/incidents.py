@@ -1,0 +1,56 @@
+"""Groups failures that probably share a cause, so that an outage counts once however many deliveries it affects."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import Counter
+from collections.abc import Iterable
+from itertools import chain, pairwise
+from typing import Final
+
+from redrive.domain.units import MINUTE
+from redrive.insight.tuning.history import Timeline
+
+WINDOW_US: Final = 5 * MINUTE
+_ELEVATED: Final = 3
+"""A window is degraded if its failure rate exceeds this multiple of the lower quartile of all windows."""
+
+
+def incident_numbers(timelines: Iterable[Timeline]) -> dict[int, int]:
+    """Map each window (``time // WINDOW_US``) in which a first attempt failed to an incident, numbered in time order.
+
+    Failures at different destinations at the same time are one incident, because the handler may be their cause.
+    """
+    numbers: dict[int, int] = {}
+    number = reached = -1
+    for window, continues_to in sorted(chain.from_iterable(_links(timeline).items() for timeline in timelines)):
+        number += window > reached
+        numbers[window] = number
+        reached = max(reached, continues_to)
+    return numbers
+
+
+def _links(timeline: Timeline) -> dict[int, int]:
+    """Map each window with failures to the next window of the same incident, or to itself if there is none.
+
+    An incident continues while nothing succeeds (an outage), or while adjacent windows are degraded (a partial outage).
+    Grouping by proximity alone would merge all the background failures of a busy destination.
+    """
+    times = sorted(failure.first_at for failure in timeline.failures())
+    if not times:
+        return {}
+    successes = sorted(timeline.successes)
+    failed = Counter(at // WINDOW_US for at in times)
+    attempted = Counter(at // WINDOW_US for at in timeline.first_attempts)
+    rates = {window: failed[window] / count for window, count in attempted.items()}
+    threshold = _ELEVATED * sorted(rates.values())[len(rates) // 4]
+    links = {window: window for window in failed}
+    for earlier, later in pairwise(times):
+        before, after = earlier // WINDOW_US, later // WINDOW_US
+        if before == after:
+            continue
+        down = bisect_right(successes, earlier) == bisect_right(successes, later)
+        degraded = after == before + 1 and min(rates[before], rates[after]) > threshold
+        if down or degraded:
+            links[before] = after
+    return links

@@ -1,0 +1,170 @@
+"""Recovery by attempt, age and category, with equal weight for each incident."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final
+
+from redrive.domain.policy import Policy
+from redrive.domain.units import DAY, HOUR, MINUTE, SECOND, TEN_YEARS
+from redrive.insight.tuning.history import Failure, Fate, History
+from redrive.insight.tuning.incidents import WINDOW_US, incident_numbers
+from redrive.insight.tuning.survival import Curve, LifeTable, interval, resample
+from redrive.ledger.records import Record
+
+MIN_INCIDENTS: Final = 30
+"""The fewest incidents from which to compute an interval or recommend a budget."""
+AGES_US: Final = (
+    *(count * unit for unit in (SECOND, MINUTE) for count in (1, 2, 5, 10, 15, 30)),
+    *(count * HOUR for count in (1, 2, 3, 4, 6, 8, 12, 18)),
+    *(count * DAY for count in (1, 2, 3, 4, 5, 7, 10, 14, 30, 90, 365)),
+    TEN_YEARS,
+)
+"""The upper bounds of the age brackets."""
+EXHAUSTED: Final = (Fate.OUT_OF_ATTEMPTS, Fate.EXPIRED)
+_MAX_BLOCKS: Final = 200
+"""Above this many incidents, the bootstrap draws blocks of consecutive incidents, which bounds its cost."""
+
+
+@dataclass(frozen=True, slots=True)
+class AttemptRow(Record):
+    """Recovery at one attempt. Counts are unweighted, and rates give each incident equal weight."""
+
+    attempt: int
+    deliveries: int
+    incidents: int
+    recovered: int
+    rate: float
+    cumulative: float
+    interval: tuple[float, float] | None
+
+
+@dataclass(frozen=True, slots=True)
+class AgeRow(Record):
+    """The share of failed deliveries that recovered within an age."""
+
+    age_us: int
+    cumulative: float
+
+
+@dataclass(frozen=True, slots=True)
+class CategoryRow(Record):
+    """Recovery of the deliveries that first failed with one category. ``rates`` starts at attempt 2."""
+
+    category: str
+    deliveries: int
+    cumulative: float
+    rates: tuple[float, ...]
+
+
+class Recovery:
+    """Recovery estimates for one history.
+
+    Args:
+        history: The history to analyse.
+        policy: The current retry policy. Defaults to the newest delivery's. Failures retried with a different backoff
+            are left out, because their attempt numbers stand for different times.
+    """
+
+    def __init__(self, history: History, policy: Policy | None = None) -> None:
+        self.history = history
+        self.policy = policy or history.policies[history.newest[1]]
+        self.policies = {version: one for version, one in history.policies.items() if _same_backoff(one, self.policy)}
+        self._incident_of = incident_numbers(history.timelines.values())
+        self._sizes = Counter[int]()
+        self._last_attempts = defaultdict[int, int](int)
+        recovering = set()
+        for incident, failure in self._failures():
+            self._sizes[incident] += 1
+            self._last_attempts[incident] = max(self._last_attempts[incident], failure.attempts)
+            if failure.fate == Fate.RECOVERED:
+                recovering.add(incident)
+        self.failed = self._sizes.total()
+        self.incidents = len(self._sizes)
+        self.recovered_incidents = len(recovering)
+        self.last_attempt = max(self._last_attempts.values(), default=1)
+        self._tabulate()
+
+    def _failures(self) -> Iterator[tuple[int, Failure]]:
+        for timeline in self.history.timelines.values():
+            for failure in timeline.failures():
+                if failure.policy_version in self.policies:
+                    yield self._incident_of[failure.first_at // WINDOW_US], failure
+
+    def weighted(self) -> Iterator[tuple[Failure, float]]:
+        """Yield each failed delivery with its weight. The weights add up to 1."""
+        for incident, failure in self._failures():
+            yield failure, 1 / (self._sizes[incident] * self.incidents)
+
+    def _tabulate(self) -> None:
+        count = min(self.incidents, _MAX_BLOCKS) or 1
+        self._blocks = [LifeTable.empty(self.last_attempt) for _ in range(count)]
+        block_of = {one: self._blocks[rank * count // self.incidents] for rank, one in enumerate(sorted(self._sizes))}
+        self._categories = defaultdict[int, LifeTable](lambda: LifeTable.empty(self.last_attempt))
+        self._category_sizes = Counter[int]()
+        self._ages = LifeTable.empty(len(AGES_US) - 1)
+        self.counts = LifeTable.empty(self.last_attempt)
+        self.fates = Counter[int]()
+        for incident, failure in self._failures():
+            weight = 1 / self._sizes[incident]
+            recovered, rejected = failure.fate == Fate.RECOVERED, failure.fate == Fate.REJECTED
+            block_of[incident].add(failure.attempts, weight, recovered, rejected)
+            self._categories[failure.category].add(failure.attempts, weight, recovered, rejected)
+            self.counts.add(failure.attempts, 1, recovered, rejected)
+            # By age, exhaustion is final. Censoring it would let one long-blocked success speak for every dead letter.
+            self._ages.add(age_bracket(failure.age_us), weight, recovered, rejected or failure.fate in EXHAUSTED)
+            self._category_sizes[failure.category] += 1
+            self.fates[failure.fate] += 1
+        self.attempt_curve = LifeTable.total(self._blocks).curve()
+        self.age_curve = self._ages.curve()
+
+    @cached_property
+    def resamples(self) -> list[Curve]:
+        """Bootstrap versions of ``attempt_curve``. The list is empty if there are too few incidents."""
+        return resample(self._blocks) if self.incidents >= MIN_INCIDENTS else []
+
+    def by_attempt(self) -> tuple[AttemptRow, ...]:
+        """Return one row per observed retry."""
+        reached, last_attempts = self.counts.at_risk(), sorted(self._last_attempts.values())
+        return tuple(
+            AttemptRow(
+                attempt,
+                int(reached[attempt]),
+                self.incidents - bisect_left(last_attempts, attempt),
+                int(self.counts.recovered[attempt]),
+                round(self.attempt_curve.hazard[attempt], 6),
+                round(self.attempt_curve.recovered[attempt], 6),
+                interval(round(curve.recovered[attempt], 6) for curve in self.resamples),
+            )
+            for attempt in range(2, self.last_attempt + 1)
+        )
+
+    def by_age(self) -> tuple[AgeRow, ...]:
+        """Return one row per age bracket with a recovery."""
+        brackets = zip(AGES_US, self.age_curve.recovered, self._ages.recovered, strict=True)
+        return tuple(AgeRow(age, round(cumulative, 6)) for age, cumulative, recovered in brackets if recovered)
+
+    def by_category(self) -> tuple[CategoryRow, ...]:
+        """Return one row per category of first failure, the most frequent first."""
+        names, rows = list(self.history.categories), []
+        for category, count in self._category_sizes.most_common():
+            table = self._categories[category]
+            curve = table.curve()
+            rates = [round(rate, 6) for rate, reached in zip(curve.hazard, table.at_risk(), strict=True) if reached]
+            rows.append(CategoryRow(names[category], count, round(curve.recovered[-1], 6), tuple(rates[2:])))
+        return tuple(rows)
+
+
+def age_bracket(age_us: int) -> int:
+    """Return the index of the smallest of :data:`AGES_US` that is at least ``age_us``."""
+    return bisect_left(AGES_US, age_us, hi=len(AGES_US) - 1)
+
+
+def _same_backoff(one: Policy, other: Policy) -> bool:
+    """Return whether two policies wait equally long before each attempt that both allow."""
+    shared = range(1, min(one.max_attempts, other.max_attempts))
+    return one == other or all(one.delay(n, u) == other.delay(n, u) for n in shared for u in (0.0, 1.0))

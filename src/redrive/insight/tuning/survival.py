@@ -1,0 +1,85 @@
+"""The Aalen-Johansen estimate of cumulative recovery over discrete steps, with a block bootstrap."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from itertools import accumulate
+from typing import Final, NamedTuple, TypeVar
+
+EPSILON: Final = 1e-9
+"""Tolerance for rounding errors in sums of weights."""
+_RESAMPLES: Final = 200
+N = TypeVar("N", int, float)
+
+
+class Curve(NamedTuple):
+    """Recovery by step. A step is an attempt number or an age bracket."""
+
+    hazard: list[float]
+    """The probability of recovering at each step, having reached it."""
+    recovered: list[float]
+    """The probability of having recovered by each step."""
+    unresolved: float
+    """The probability of still failing after the last step."""
+
+    def reaches(self, share: float) -> int:
+        """Return the first step that captures ``share`` of all recoveries."""
+        wanted = share * self.recovered[-1] * (1 - EPSILON)
+        return next(step for step, recovered in enumerate(self.recovered) if recovered >= wanted)
+
+
+@dataclass(slots=True)
+class LifeTable:
+    """The weight of the deliveries last observed at each step. Those neither recovered nor lost are censored."""
+
+    ended: list[float]
+    recovered: list[float]
+    lost: list[float]
+
+    @classmethod
+    def empty(cls, last_step: int) -> LifeTable:
+        """Create a table for the steps from 0 to ``last_step``."""
+        return cls(*([0.0] * (last_step + 1) for _ in range(3)))
+
+    @classmethod
+    def total(cls, tables: Sequence[LifeTable]) -> LifeTable:
+        """Add up tables of equal length."""
+        columns = zip(*((table.ended, table.recovered, table.lost) for table in tables), strict=True)
+        return cls(*([sum(step) for step in zip(*column, strict=True)] for column in columns))
+
+    def add(self, step: int, weight: float, recovered: bool, lost: bool) -> None:
+        """Record the last observation of a delivery."""
+        self.ended[step] += weight
+        if recovered:
+            self.recovered[step] += weight
+        elif lost:
+            self.lost[step] += weight
+
+    def at_risk(self) -> list[float]:
+        """Return the weight that reached each step."""
+        return list(accumulate(reversed(self.ended)))[::-1]
+
+    def curve(self) -> Curve:
+        """Estimate recovery. A censored delivery counts only in the steps that it reached."""
+        hazards, gains, failing = [], [], 1.0
+        for reached, recovered, lost in zip(self.at_risk(), self.recovered, self.lost, strict=True):
+            hazards.append(recovered / reached if reached else 0.0)
+            gains.append(failing * hazards[-1])
+            if reached:
+                failing *= 1 - (recovered + lost) / reached
+        return Curve(hazards, list(accumulate(gains)), failing)
+
+
+def resample(blocks: Sequence[LifeTable]) -> list[Curve]:
+    """Return bootstrap curves. The seed is fixed, so that the same history always gives the same report."""
+    generator = random.Random(0)  # noqa: S311 - not used for security
+    return [LifeTable.total(generator.choices(blocks, k=len(blocks))).curve() for _ in range(_RESAMPLES)]
+
+
+def interval(values: Iterable[N]) -> tuple[N, N] | None:
+    """Return the central 95% of bootstrap values, or None if there are none."""
+    ordered = sorted(values)
+    tail = len(ordered) // 40
+    return (ordered[tail], ordered[-1 - tail]) if ordered else None

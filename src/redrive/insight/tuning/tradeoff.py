@@ -1,0 +1,44 @@
+"""The cost that each attempt cap would have had, counted by delivery."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from redrive.insight.tuning.history import Fate
+from redrive.insight.tuning.recovery import Recovery
+from redrive.insight.tuning.survival import LifeTable
+
+
+class Tradeoff(NamedTuple):
+    """The effect of one cap. ``attempts`` and ``dead_letters`` are per finished delivery."""
+
+    cap: int
+    attempts: float
+    dead_letters: float
+    slowest_us: int
+
+
+def tradeoffs(recovery: Recovery) -> list[Tradeoff]:
+    """Evaluate each cap at which a delivery recovered, and the last observed attempt."""
+    totals, table = recovery.history.totals, LifeTable.empty(recovery.last_attempt)
+    slowest = [0] * len(table.ended)
+    for failure, _ in recovery.weighted():
+        if failure.fate not in (Fate.PENDING, Fate.STOPPED):
+            table.add(failure.attempts, 1, recovered=failure.fate == Fate.RECOVERED, lost=False)
+        if failure.fate == Fate.RECOVERED:
+            slowest[failure.attempts] = max(slowest[failure.attempts], failure.age_us)
+    # Failures with another backoff are left out, so the other deliveries are reduced in proportion.
+    included = recovery.failed / max(totals.failed_first, 1)
+    table.add(1, included * totals.succeeded_first, recovered=True, lost=False)
+    table.add(1, included * totals.rejected_first, recovered=False, lost=True)
+    made, finished = table.at_risk(), sum(table.ended) or 1
+    return [
+        Tradeoff(
+            cap,
+            attempts=sum(made[1 : cap + 1]) / finished,
+            dead_letters=1 - sum(table.recovered[: cap + 1]) / finished,
+            slowest_us=max(slowest[: cap + 1]),
+        )
+        for cap in range(2, recovery.last_attempt + 1)
+        if table.recovered[cap] or cap == recovery.last_attempt
+    ]

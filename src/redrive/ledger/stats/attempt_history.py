@@ -1,0 +1,143 @@
+"""Streams deliveries with their attempts, newest first, in short read transactions."""
+
+from __future__ import annotations
+
+import json
+from bisect import bisect_left
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cache, partial
+from itertools import accumulate, groupby
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+from redrive.ledger.base import Ledger
+from redrive.ledger.queries import schema
+from redrive.ledger.queries.filters import HIGHEST, keys_between
+from redrive.ledger.statements import sql, steady
+from redrive.ledger.tables.retention import ENDED, RetentionRules
+from redrive.ledger.tx import Tx, int_array
+
+PAGE_DELIVERIES: Final = 2_000
+PAGE_ATTEMPTS: Final = 10_000
+"""A page ends with the delivery that brings it to this many attempts, not counting immediate successes."""
+_PURGES: Final = 2_500
+"""Number of purges to inspect, which covers 100 days of hourly runs."""
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The deliveries to read. None matches everything, and ``since`` is the earliest enqueue time."""
+
+    destination: str | None = None
+    handler: str | None = None
+    tenant: str | None = None
+    since: int = 0
+
+
+class Delivery(NamedTuple):
+    """A delivery's origin and current state."""
+
+    seq: int
+    handler: str
+    destination: str
+    policy_version: int
+    due_at: int
+    leases: int
+    disposition: int
+    paused_us: int
+    """Time that did not count towards ``max_age``."""
+    cause: str | None
+    """Why the delivery was first dead-lettered, even if it has since been replayed."""
+
+
+class Attempt(NamedTuple):
+    """An attempt made under a delivery's original retry budget."""
+
+    seq: int
+    number: int
+    started_at: int
+    duration_us: int
+    outcome: str
+    category: str
+    flags: int
+    next_at: int | None
+
+
+class Successes(NamedTuple):
+    """Deliveries that succeeded on their first lease, as parallel lists. ``seq`` is the newest with this policy."""
+
+    seq: int
+    handler: str
+    destination: str
+    policy_version: int
+    due_at: list[int]
+    started_at: list[int]
+    duration_us: list[int]
+
+
+class Page(NamedTuple):
+    """Consecutive deliveries: immediate successes in bulk, and the others with their attempts."""
+
+    successes: list[Successes]
+    others: list[tuple[Delivery, list[Attempt]]]
+
+
+def pages(ledger: Ledger, selection: Selection) -> Iterator[Page]:
+    """Yield the selected deliveries. Each page scans a bounded number of rows, so it can be empty."""
+    columns = schema.delivery.c
+    lowest, _ = ledger.read_sync(
+        lambda tx: keys_between(tx, columns.seq, columns.first_queued_at, selection.since or None, None)
+    )
+    below: int | None = HIGHEST
+    while below is not None:
+        page, below = ledger.read_sync(partial(_page, selection=selection, lowest=lowest or 0, below=below))
+        yield page
+
+
+def _page(tx: Tx, selection: Selection, lowest: int, below: int) -> tuple[Page, int | None]:
+    """Read one page, and return it with the next page's ``below``, or None after the last page."""
+    steady(tx, sort=False)
+    successes, others, following = _deliveries(tx, selection, lowest, below)
+    fitting = bisect_left(list(accumulate(one.leases for one in others)), PAGE_ATTEMPTS) + 1
+    if fitting < len(others):
+        following = others[fitting - 1].seq
+        successes, others, _ = _deliveries(tx, selection, following, below)
+    rows = tx.rows(sql("tuning_attempts"), (int_array(tx, [one.seq for one in others]),))
+    attempts = {seq: list(group) for seq, group in groupby(map(Attempt._make, rows), attrgetter("seq"))}
+    return Page(successes, [(one, attempts.get(one.seq, [])) for one in others]), following
+
+
+def _deliveries(
+    tx: Tx, selection: Selection, lowest: int, below: int
+) -> tuple[list[Successes], list[Delivery], int | None]:
+    """Read the newest deliveries in a range of seqs. Also return the lowest seq scanned, if more may follow."""
+    bounds = (lowest, below, PAGE_DELIVERIES)
+    if selection.destination is None:
+        count, reached, seqs = tx.rows(sql("tuning_page"), bounds)[0]
+    else:
+        count, reached, seqs = tx.rows(sql("tuning_destination_page"), (*bounds, selection.destination))[0]
+    groups = tx.rows(sql("tuning_groups"), (seqs, selection.since, selection.handler, selection.tenant))
+    successes, remaining = [], []
+    for handler, destination, version, newest, *arrays in groups:
+        due_at, started_at, duration_us, others = (json.loads(text or "[]") for text in arrays)
+        remaining += others
+        if due_at:
+            successes.append(Successes(newest, handler, destination, version, due_at, started_at, duration_us))
+    rows = sorted(tx.rows(sql("tuning_deliveries"), (int_array(tx, remaining),)), reverse=True)
+    return successes, list(map(Delivery._make, rows)), reached if count == PAGE_DELIVERIES else None
+
+
+def complete_since(tx: Tx) -> int:
+    """Return the enqueue time from which ledger retention has deleted nothing, or 0 if it has never deleted anything.
+
+    Retention deletes successes but keeps open dead letters, so older history overstates failures.
+    """
+    parse, since = cache(RetentionRules.parse), 0
+    for at, details in tx.rows(sql("tuning_purges"), (_PURGES,)):
+        purge = json.loads(details)
+        rules = parse(purge.get("rules", ""))
+        for state in ENDED:
+            if purge.get(state.label):
+                since = max(since, at - (rules.of(state) or 0) + 1)
+    return since

@@ -1,0 +1,67 @@
+"""Expresses a retry policy as the command, setting or code that applies it."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Collection, Sequence
+from dataclasses import asdict, dataclass
+from typing import Final
+
+from redrive.domain.handlers import SWEEPS, runs_user_code
+from redrive.domain.policy import JOBS, Policy
+from redrive.domain.units import duration_text
+from redrive.ledger.records import Record
+from redrive.webhooks.destinations import Destination
+
+_BUDGET: Final = ("max_attempts", "cap", "max_age")
+_DURATIONS: Final = ("max_age", "base", "cap", "floor", "retry_after_cap")
+
+
+@dataclass(frozen=True, slots=True)
+class Change(Record):
+    """An instruction and the text to run or paste. ``kind`` is ``shell``, ``python``, ``toml`` or ``none``."""
+
+    kind: str
+    instruction: str
+    text: str = ""
+
+
+UNCHANGED: Final = Change("none", "The current policy already has this budget.")
+
+
+def settings(policy: Policy) -> dict[str, object]:
+    """Return a policy's budget and the other settings that differ from the job defaults, with durations as text."""
+    return {
+        name: duration_text(value) if name in _DURATIONS else value
+        for name, value in asdict(policy).items()
+        if name in _BUDGET or value != getattr(JOBS, name)
+    }
+
+
+def assignments(policy: Policy, equals: str = " = ") -> list[str]:
+    """Return :func:`settings` as assignments that are valid in both TOML and Python."""
+    return [f"{name}{equals}{json.dumps(value)}" for name, value in settings(policy).items()]
+
+
+def for_destination(destination: Destination, policy: Policy, connection: Sequence[str]) -> Change:
+    """Build the command for a webhook destination. ``connection`` has the quoted options that select the ledger."""
+    words = ["redrive", "destination", "change", destination.name, "--tenant", destination.tenant]
+    for name in _BUDGET:
+        words += [f"--{name.replace('_', '-')}", str(settings(policy)[name])]
+    return Change("shell", "To apply this budget to new deliveries, run:", " ".join([shlex.join(words), *connection]))
+
+
+def for_handler(handler: str, destinations: Collection[str], policy: Policy) -> Change:
+    """Build the setting for a queue's publisher, or the argument for an application's handler."""
+    if handler in SWEEPS:
+        return Change("none", "The retry policy of cleanup sweeps is built in and cannot be changed.")
+    queue = next((name for name in destinations if not runs_user_code(handler, name)), None)
+    if queue is not None:
+        instruction = f"To apply this budget to new messages, set this under [queues.{queue}] in redrive.toml:"
+        return Change("toml", instruction, f"policy = {{ {', '.join(assignments(policy))} }}")
+    instruction = (
+        f"To apply this budget to all new {handler} jobs, pass this to @app.handler and to any enqueue call that sets "
+        "a policy, then restart the producers:"
+    )
+    return Change("python", instruction, f"policy=Policy({', '.join(assignments(policy, '='))})")

@@ -1,0 +1,133 @@
+"""Writes a history as a simulation scenario. It contains only counts, shares, durations and retry settings."""
+
+from __future__ import annotations
+
+import json
+from bisect import bisect_right
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
+
+from redrive.domain.breaker import BreakerRules
+from redrive.domain.policy import MAX_ATTEMPTS
+from redrive.domain.units import DAY, MINUTE, SECOND, duration_text
+from redrive.insight.tuning.history import Failure, Fate, Totals
+from redrive.insight.tuning.recovery import EXHAUSTED
+from redrive.ledger.limits.gates import GateView
+from redrive.simulation.tuning.change import assignments
+from redrive.simulation.tuning.finding import Finding
+
+MAX_DELIVERIES: Final = 100_000
+"""A scenario covers this many of the newest deliveries, so that it runs in seconds."""
+_MAX_ENTRIES: Final = 200
+_MIN_OUTAGE: Final = 10
+"""This many deliveries that fail without a success between them are an outage."""
+_HEADER: Final = """\
+# Written by redrive tune. Results for other policies are counterfactual: they assume the same failures.
+# Add a [workers] table with your fleet's count and slots. The default is one worker with 100 slots.
+description = "Arrivals and failures measured in a ledger."
+"""
+
+
+def scenario_text(finding: Finding, breaker: BreakerRules, limits: GateView | None) -> str:
+    """Return a scenario that compares the current policy with the recommended one, if there is one."""
+    history, policy = finding.recovery.history, finding.recovery.policy
+    arrivals = sorted(history.arrivals)[-MAX_DELIVERIES:]
+    start, timelines = arrivals[0], history.timelines.values()
+    recent = (one for timeline in timelines for one in timeline.failures() if one.first_at >= start)
+    successes = sorted(at for timeline in timelines for at in timeline.successes if at >= start)
+    outages, background = _outages(recent, successes, start)
+    latency = min(max(history.totals.executing_us // max(history.totals.attempts, 1), 1), DAY)
+    policies = {"current": policy}
+    if finding.advice.recommendation is not None:
+        policies["recommended"] = finding.advice.recommendation.applied_to(policy)
+    tables = [
+        _HEADER,
+        *("\n".join([f"[policies.{name}]", *assignments(one), ""]) for name, one in policies.items()),
+        _table(
+            "[destination]", latency_us=latency, timeout_us=max(history.totals.longest_attempt_us, latency) + SECOND
+        ),
+        _table(
+            "[breaker]",
+            enabled=breaker.enabled and any(history.timelines),
+            share=breaker.share,
+            volume=breaker.volume,
+            window_us=breaker.window_us,
+            open_for_us=breaker.open_us,
+            open_at_most_us=breaker.open_most_us,
+        ),
+    ]
+    if limits is not None:
+        rate = {"rate": str(limits.rate), "burst": limits.burst} if limits.rate else {}
+        tables.append(_table("[limits]", **rate, concurrency=limits.concurrency))
+    return "\n".join([*tables, *_failures(background, len(arrivals), history.totals), *outages, *_arrivals(arrivals)])
+
+
+def _table(heading: str, **values: object) -> str:
+    """Format a TOML table. Keys that end in ``_us`` become durations, and None is omitted."""
+    lines = [heading]
+    for key, value in values.items():
+        if key.endswith("_us") and isinstance(value, int):
+            lines.append(f'{key.removesuffix("_us")} = "{duration_text(value)}"')
+        elif value is not None:
+            lines.append(f"{key} = {json.dumps(value)}")
+    return "\n".join(lines) + "\n"
+
+
+def _arrivals(times: Sequence[int]) -> Iterator[str]:
+    width = ((times[-1] - times[0]) // (_MAX_ENTRIES * MINUTE) + 1) * MINUTE
+    periods = defaultdict[int, list[int]](list)
+    for at in times:
+        periods[(at - times[0]) // width].append(_whole_seconds(at - times[0]))
+    for period in periods.values():
+        yield _table("[[arrivals]]", count=len(period), at_us=period[0], over_us=period[-1] - period[0])
+
+
+def _whole_seconds(us: int) -> int:
+    return us - us % SECOND
+
+
+def _outages(failures: Iterable[Failure], successes: Sequence[int], start: int) -> tuple[list[str], list[Failure]]:
+    """Return the tables of the largest outages, and the failures that are not part of them."""
+    runs = defaultdict[int, list[Failure]](list)
+    for failure in failures:
+        runs[bisect_right(successes, failure.first_at)].append(failure)
+    outages: dict[int, str] = {}
+    background = []
+    for next_success, run in sorted(runs.items(), key=lambda item: -len(item[1])):
+        began = _whole_seconds(min(one.first_at for one in run) - start)
+        last_failed_at = max(one.last_failed_at for one in run)
+        ended = _whole_seconds(min([last_failed_at + SECOND, *successes[next_success : next_success + 1]]) - start)
+        if len(run) >= _MIN_OUTAGE and ended - began > SECOND and len(outages) < _MAX_ENTRIES:
+            response = "timeout" if 2 * sum(one.unknown for one in run) > len(run) else "error"
+            outages[began] = _table("[[outages]]", at_us=began, duration_us=ended - began, response=response)
+        else:
+            background += run
+    return [outages[began] for began in sorted(outages)], background
+
+
+def _failures(background: Sequence[Failure], deliveries: int, totals: Totals) -> Iterator[str]:
+    """Describe the failures outside outages, grouped by the number of attempts that failed."""
+    invalid, lost = deliveries * totals.rejected_first / totals.deliveries, 0
+    population = max(deliveries, invalid + len(background))
+    groups, lasted = Counter[int](), dict[int, int]()
+    for one in background:
+        if one.fate == Fate.REJECTED:
+            invalid += 1
+        elif one.unknown and one.attempts <= 2:
+            lost += 1
+        else:
+            failed = MAX_ATTEMPTS if one.fate in EXHAUSTED else one.attempts - (one.fate == Fate.RECOVERED)
+            groups[failed] += 1
+            duration = _whole_seconds(one.last_failed_at - one.first_at)
+            lasted[failed] = min(lasted.get(failed, duration), duration)
+    throttled = _share(totals.throttled_attempts, totals.attempts)
+    lost_ack = _share(lost * (1 - throttled), population + lost)
+    yield _table("[failures]", invalid=_share(invalid, population), throttled=throttled, lost_ack=lost_ack)
+    for failed, count in sorted(groups.items()):
+        yield _table("[[failures.recovery]]", share=_share(count, population), attempts=failed, after_us=lasted[failed])
+
+
+def _share(part: float, whole: float) -> float:
+    """Divide, rounding down so that shares never add up to more than 1."""
+    return int(1e6 * part / max(whole, 1)) / 1e6

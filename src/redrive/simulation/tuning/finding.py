@@ -1,0 +1,161 @@
+"""The result for one destination or handler, as JSON and as the tables of the terminal and HTML reports."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from redrive.insight.tuning.advice import Advice
+from redrive.insight.tuning.history import Fate
+from redrive.insight.tuning.recovery import Recovery
+from redrive.ledger.times import iso, span, utc
+from redrive.simulation.tuning.change import Change, settings
+from redrive.webhooks.destinations import Destination
+
+
+class Table(NamedTuple):
+    """A table of formatted cells."""
+
+    title: str
+    head: tuple[str, ...]
+    rows: list[tuple[str, ...]]
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """Estimates and advice. ``destination`` is None for a job handler."""
+
+    destination: Destination | None
+    recovery: Recovery
+    advice: Advice
+    change: Change | None
+
+    @property
+    def title(self) -> str:
+        """The name of the policy's owner."""
+        if self.destination is None:
+            return f"handler {self.recovery.history.handler}"
+        tenant = self.destination.tenant
+        return f"destination {self.destination.name}" + ("" if tenant == "default" else f" of tenant {tenant}")
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the finding as a JSON-serializable dictionary."""
+        recovery, history = self.recovery, self.recovery.history
+        return {
+            "handler": history.handler,
+            "destination": self.destination and self.destination.name,
+            "tenant": self.destination and self.destination.tenant,
+            "first_at": iso(min(history.arrivals)),
+            "last_at": iso(max(history.arrivals)),
+            "policy": settings(recovery.policy),
+            **self.advice.as_dict(),
+            "change": self.change and self.change.as_dict(),
+            "totals": history.totals.as_dict(),
+            "unknown_share": history.totals.unknown_attempts / max(history.totals.attempts, 1),
+            "incidents": recovery.incidents,
+            "failures": {fate.name.lower(): recovery.fates[fate] for fate in Fate},
+            "by_attempt": [row.as_dict() for row in recovery.by_attempt()],
+            "by_age": [row.as_dict() for row in recovery.by_age()],
+            "by_category": [row.as_dict() for row in recovery.by_category()],
+        }
+
+    def facts(self) -> list[tuple[str, str]]:
+        """Summarize the history as labels and values."""
+        recovery, policy = self.recovery, self.recovery.policy
+        totals, arrivals = recovery.history.totals, recovery.history.arrivals
+        attempts = max(totals.attempts, 1)
+        fates = [f"{n:,} {fate.name.lower().replace('_', ' ')}" for fate in Fate if (n := recovery.fates[fate])]
+        waits = {"queued": totals.queued_us, "in backoff": totals.backoff_us, "blocked": totals.blocked_us}
+        waiting = ", ".join(f"{span(us // totals.deliveries)} {name}" for name, us in waits.items() if us)
+        busy = totals.executing_us / max(totals.executing_us + sum(waits.values()), 1)
+        return [
+            ("Deliveries", f"{totals.deliveries:,} from {utc(min(arrivals))} to {utc(max(arrivals))}"),
+            (
+                "Current policy",
+                f"max_attempts {policy.max_attempts}, cap {span(policy.cap)}, max_age {span(policy.max_age)}",
+            ),
+            (
+                "First attempt",
+                f"{totals.succeeded_first:,} succeeded, {totals.failed_first:,} failed, "
+                f"{totals.rejected_first:,} rejected permanently",
+            ),
+            ("After failing", ", ".join(fates) or "none"),
+            ("Incidents", f"{recovery.incidents:,}"),
+            (
+                "Attempts",
+                f"{totals.attempts:,}: {totals.unknown_attempts / attempts:.1%} with an unknown outcome, "
+                f"{totals.throttled_attempts / attempts:.1%} throttled",
+            ),
+            ("Mean time waiting", waiting or "none"),
+            ("Mean time executing", f"{span(totals.executing_us // totals.deliveries)} ({busy:.1%} of the total)"),
+        ]
+
+    def conclusion(self) -> list[str]:
+        """Return the verdict and, for a recommendation, its uncertainty and effect."""
+        lines, budget = [self.advice.summary], self.advice.recommendation
+        if budget is not None:
+            if budget.attempts_interval is not None:
+                lines.append("95% interval of the attempts needed: {} to {}.".format(*budget.attempts_interval))
+            lines.append(
+                f"This cap would have saved {budget.attempts_saved:,} of {self.recovery.history.totals.attempts:,} "
+                f"attempts and lost {budget.recoveries_lost:,} of {self.recovery.fates[Fate.RECOVERED]:,} recoveries."
+            )
+        return lines
+
+    def tables(self) -> list[Table]:
+        """Return the non-empty tables. Attempts without a recovery are omitted, except for the last."""
+        recovery = self.recovery
+        by_attempt = Table(
+            "Recovery by attempt",
+            ("Attempt", "Deliveries", "Incidents", "Recovered", "Rate", "Cumulative", "95% interval"),
+            [
+                (
+                    *(f"{count:,}" for count in (row.attempt, row.deliveries, row.incidents, row.recovered)),
+                    f"{row.rate:.1%}",
+                    f"{row.cumulative:.1%}",
+                    "-" if row.interval is None else "{:.1%} to {:.1%}".format(*row.interval),
+                )
+                for row in recovery.by_attempt()
+                if row.recovered or row.attempt == recovery.last_attempt
+            ],
+        )
+        by_age = Table(
+            "Recovery by age",
+            ("Within", "Cumulative"),
+            [(span(row.age_us), f"{row.cumulative:.1%}") for row in recovery.by_age()],
+        )
+        by_category = Table(
+            "Recovery by category",
+            ("First failure", "Deliveries", "At attempt 2", "Eventually"),
+            [
+                (
+                    row.category,
+                    f"{row.deliveries:,}",
+                    f"{row.rates[0]:.1%}" if row.rates else "-",
+                    f"{row.cumulative:.1%}",
+                )
+                for row in recovery.by_category()
+            ],
+        )
+        return [table for table in (by_attempt, by_age, by_category) if table.rows]
+
+
+def overview(findings: list[Finding]) -> Table:
+    """Return one row per finding."""
+    return Table(
+        "Overview",
+        ("Policy of", "Deliveries", "Failed", "Incidents", "Max attempts", "Recommended"),
+        [
+            (
+                one.title,
+                f"{one.recovery.history.totals.deliveries:,}",
+                f"{one.recovery.history.totals.failed_first:,}",
+                f"{one.recovery.incidents:,}",
+                str(one.recovery.policy.max_attempts),
+                str(budget.max_attempts)
+                if (budget := one.advice.recommendation)
+                else one.advice.verdict.replace("_", " "),
+            )
+            for one in findings
+        ],
+    )

@@ -1,0 +1,128 @@
+"""The HTML report of ``redrive tune``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from redrive.domain.units import SECOND
+from redrive.insight.tuning.recovery import AGES_US, age_bracket
+from redrive.insight.tuning.tradeoff import tradeoffs
+from redrive.ledger.times import span
+from redrive.simulation import report
+from redrive.simulation.tuning.finding import Finding, overview
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+MAX_DETAILED: Final = 10
+"""Number of findings that get charts. The overview lists all of them."""
+_ACCENT: Final = report.COLOURS[1]
+
+
+def render(findings: list[Finding]) -> report.Html:
+    """Return the report for one or more findings."""
+    summary = "How failed deliveries recovered, according to the ledger."
+    if len(findings) == 1:
+        return report.page(f"Retry budget of {findings[0].title}", summary, _details(findings[0]))
+    table = overview(findings)
+    parts = [report.table(table.head, table.rows)]
+    if len(findings) > MAX_DETAILED:
+        parts.append(report.paragraph(f"Details follow for the {MAX_DETAILED} with the most failures."))
+    for finding in findings[:MAX_DETAILED]:
+        parts += [report.heading(f"Retry budget of {finding.title}"), *_details(finding)]
+    return report.page("Retry budgets", summary, parts)
+
+
+def _details(finding: Finding) -> Iterator[report.Html]:
+    yield report.paragraph(" ".join(finding.conclusion()))
+    if finding.change is not None:
+        yield report.paragraph(finding.change.instruction)
+        if finding.change.text:
+            yield report.code(finding.change.text)
+    yield from (report.paragraph(f"Note: {caveat.message}") for caveat in finding.advice.caveats)
+    if finding.recovery.recovered_incidents:
+        charts = (
+            (
+                "Cumulative recovery",
+                "The share of failed deliveries that recovered. Each incident counts once.",
+                _recovery,
+            ),
+            (
+                "Cost of each attempt cap",
+                "Finished deliveries, had retries stopped at the labelled attempt. Each dead letter is one operator "
+                "touch. Latency is the age of the slowest delivery that a retry recovered.",
+                _costs,
+            ),
+            ("Recovery rate by category", "The chance that an attempt succeeds, by first failure.", _categories),
+        )
+        for title, caption, draw in charts:
+            yield report.chart(f"{title}: {finding.title}", caption, partial(draw, finding))
+    yield report.heading("History")
+    yield report.table(("Measure", "Value"), finding.facts())
+    for table in finding.tables():
+        yield report.heading(table.title)
+        yield report.table(table.head, table.rows)
+
+
+def _percent_by_attempt(axes: Axes, label: str) -> None:
+    axes.set(xlabel="Attempt", ylabel=label, ylim=(-0.02, 1.04))
+    axes.yaxis.set_major_formatter("{x:.0%}")
+    axes.locator_params(axis="x", integer=True, min_n_ticks=1)
+
+
+def _recovery(finding: Finding, figure: Figure) -> None:
+    recovery, budget = finding.recovery, finding.advice.recommendation
+    by_attempt, by_age = figure.subplots(1, 2, sharey=True)
+    attempts = range(1, recovery.last_attempt + 1)
+    by_attempt.plot(attempts, recovery.attempt_curve.recovered[1:], marker="o", markersize=3.5, label="Recovered")
+    if intervals := [row.interval for row in recovery.by_attempt() if row.interval]:
+        by_attempt.fill_between(attempts, *zip((0, 0), *intervals, strict=True), alpha=0.18, label="95% interval")
+    _percent_by_attempt(by_attempt, "Failed deliveries recovered")
+    rows = recovery.by_age()
+    oldest = max(rows[-1].age_us, budget.max_age_us if budget else 0)
+    shown = slice(max(0, age_bracket(rows[0].age_us) - 1), age_bracket(oldest) + 2)
+    by_age.step([age / SECOND for age in AGES_US[shown]], recovery.age_curve.recovered[shown], where="post")
+    by_age.set(xscale="log", xlabel="Age")
+    if budget is not None:
+        style = {"color": _ACCENT, "linestyle": "--", "linewidth": 1.3}
+        by_attempt.axvline(budget.max_attempts, label=f"Recommended cap: {budget.max_attempts}", **style)
+        by_age.axvline(budget.max_age_us / SECOND, label=f"Recommended age: {span(budget.max_age_us)}", **style)
+    report.duration_axis(by_age.xaxis)
+    figure.legend(loc="outside lower center", ncols=4)
+
+
+def _costs(finding: Finding, figure: Figure) -> None:
+    points, budget = tradeoffs(finding.recovery), finding.advice.recommendation
+    latencies = [max(point.slowest_us, 1) / SECOND for point in points]
+    costs = {
+        "Attempts per delivery": [point.attempts for point in points],
+        "Operator touches per 1,000 deliveries": [1000 * point.dead_letters for point in points],
+    }
+    panels = figure.subplots(1, 2, sharey=True)
+    for axes, (label, values), offset in zip(panels, costs.items(), (-9, 9), strict=True):
+        axes.plot(values, latencies, marker="o", markersize=4, linewidth=1)
+        axes.set(xlabel=label, yscale="log", xmargin=0.12, ymargin=0.12)
+        axes.locator_params(axis="x", nbins=6)
+        labelled = set()
+        for point, position in zip(points, zip(values, latencies, strict=True), strict=True):
+            if budget is not None and point.cap == budget.max_attempts:
+                axes.plot(*position, "o", color=_ACCENT, label="Recommended cap")
+            if position not in labelled:
+                labelled.add(position)
+                axes.annotate(str(point.cap), position, xytext=(offset, 4), textcoords="offset points", ha="center")
+    panels[0].set_ylabel("Slowest recovery")
+    report.duration_axis(panels[0].yaxis)
+    if budget is not None:
+        panels[1].legend(loc="upper right")
+
+
+def _categories(finding: Finding, figure: Figure) -> None:
+    axes = figure.subplots()
+    for row in finding.recovery.by_category()[: len(report.COLOURS)]:
+        label = f"{row.category} ({row.deliveries:,})"
+        axes.plot(range(2, len(row.rates) + 2), row.rates, marker="o", markersize=3.5, label=label)
+    _percent_by_attempt(axes, "Success rate")
+    figure.legend(loc="outside right upper")

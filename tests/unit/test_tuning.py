@@ -1,0 +1,164 @@
+"""The tuning statistics, on histories whose answers can be calculated by hand."""
+
+from __future__ import annotations
+
+import random
+import tomllib
+from dataclasses import replace
+
+import pytest
+
+from redrive import Policy, Redrive
+from redrive.domain.breaker import BreakerRules
+from redrive.domain.delivery import Disposition
+from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
+from redrive.insight.tuning.advice import advise
+from redrive.insight.tuning.history import History
+from redrive.insight.tuning.recovery import Recovery
+from redrive.insight.tuning.tradeoff import tradeoffs
+from redrive.ledger.stats.attempt_history import Attempt, Delivery
+from redrive.simulation.scenario import parse
+from redrive.simulation.tuning import change
+from redrive.simulation.tuning.export import scenario_text
+from redrive.simulation.tuning.finding import Finding
+
+POLICY = Policy(max_attempts=10, jitter="none")
+OUTCOMES = {"+": "delivered", "-": "retryable", "x": "permanent"}
+
+
+class Story:
+    """Builds a history. In a script, ``-`` is a failure, ``+`` a success and ``x`` a permanent failure."""
+
+    def __init__(self, incidents=()):
+        self.history, self.now = History("job", None), 0
+        for script in incidents:
+            self.incident(script)
+
+    def add(self, script, policy=POLICY, wait=0, cause=None, destination="crm"):
+        at, attempts, version = self.now + wait, [], policy.version
+        for number, sign in enumerate(script, 1):
+            following = at + policy.delay(number, 0.5)
+            attempts.append(Attempt(0, number, at, 1000, OUTCOMES[sign], "http_5xx", 0, following))
+            at = following
+        state = Disposition.DEAD if cause else Disposition.DELIVERED if "+" in script else Disposition.WAITING
+        self.history.policies[version] = policy
+        self.history.add(Delivery(0, "job", destination, version, self.now, len(script), state, 0, cause), attempts)
+
+    def incident(self, script, size=1, **options):
+        self.now += HOUR
+        for _ in range(size):
+            self.add(script, **options)
+        self.now += HOUR
+        self.add("+")
+
+    @property
+    def recovery(self):
+        return Recovery(self.history, POLICY)
+
+
+def codes(advice):
+    return {caveat.code for caveat in advice.caveats}
+
+
+def test_pending_deliveries_are_censored_and_rejected_ones_are_not():
+    recovery = Story(["-", "-+", "-x", "--", "--+"]).recovery
+    # Of the four that reach attempt 2, one recovers and one is rejected. The other half recovers at attempt 3.
+    assert [(row.rate, row.cumulative) for row in recovery.by_attempt()] == [(0.25, 0.25), (1, 0.75)]
+
+
+def test_a_censored_geometric_tail_is_estimated_within_its_interval():
+    chance, story = random.Random(1), Story()
+    for _ in range(2000):
+        failures = next(n for n in range(1, 99) if chance.random() < 0.5)
+        story.incident(("-" * failures + "+")[: chance.randint(1, 10)])
+    for row in story.recovery.by_attempt()[:4]:
+        low, high = row.interval
+        assert low < 1 - 0.5 ** (row.attempt - 1) < high < low + 0.06
+    assert advise(story.recovery, 0.9).recommendation.max_attempts == 5
+
+
+def test_a_large_outage_counts_once_and_its_cost_is_reported():
+    story = Story(["-+"] * 199)
+    story.incident("-------+", size=1000)
+    advice = advise(story.recovery)
+    assert (advice.recommendation.max_attempts, advice.recommendation.recoveries_lost) == (2, 1000)
+    assert advice.recommendation.attempts_interval == (2, 8)
+    assert "large_incident" in codes(advice)
+    assert advise(story.recovery, 1).recommendation.max_attempts == 8
+    # Each further recovery costs six attempts.
+    assert [advise(story.recovery, touch_cost=cost).recommendation.max_attempts for cost in (5, 7)] == [2, 8]
+
+
+def test_a_partial_outage_is_one_incident_but_background_failures_are_many():
+    story = Story()
+    for window in range(30):
+        for number in range(20):
+            story.add("-+" if number < (12 if 10 <= window < 20 else 1) else "+")
+            story.now += 15 * SECOND
+    assert story.recovery.incidents == 21
+
+
+def test_successes_at_another_destination_do_not_split_an_outage():
+    story = Story()
+    for _ in range(40):
+        story.incident("--", destination="down")
+    assert story.recovery.incidents == 1
+
+
+@pytest.mark.parametrize(
+    ("others", "cause", "verdict"),
+    [("---", None, "unfinished"), ("-", "age_exhausted", "cut_off"), ("-" * 10, "attempts_exhausted", "recommended")],
+)
+def test_unrecovered_deliveries_prevent_advice_until_recovery_levels_off(others, cause, verdict):
+    story = Story(["-+"] * 40)
+    for _ in range(5):
+        story.incident(others, cause=cause)
+    assert advise(story.recovery).verdict == verdict
+
+
+def test_failures_that_never_recover_give_no_advice():
+    assert advise(Story(["-" * 10] * 40).recovery).verdict == "no_recoveries"
+
+
+def test_the_age_budget_covers_deliveries_that_waited_without_failing():
+    story = Story(["-+"] * 40)
+    assert advise(story.recovery).recommendation.max_age_us <= MINUTE
+    story.add("+", wait=5 * HOUR)
+    assert advise(story.recovery).recommendation.max_age_us == 6 * HOUR
+    story.add("", cause="age_exhausted")
+    assert advise(story.recovery).recommendation.max_age_us == 2 * DAY
+
+
+def test_failures_with_another_backoff_are_left_out():
+    story = Story(["-+"] * 40)
+    story.incident("------+", policy=replace(POLICY, base="1ms"))
+    story.incident("--+", policy=replace(POLICY, max_attempts=3, cap="2s"))
+    advice = advise(story.recovery)
+    assert advice.recommendation.max_attempts == 3
+    assert "other_backoff" in codes(advice)
+
+
+def test_the_cost_of_each_cap_counts_finished_deliveries():
+    points = tradeoffs(Story(["-+", "--+", "-"]).recovery)
+    assert points == [pytest.approx((2, 7 / 5, 1 / 5, SECOND)), pytest.approx((3, 8 / 5, 0, 3 * SECOND))]
+
+
+def test_a_scenario_separates_outages_from_background_failures():
+    story = Story(["--+"] * 10 + ["x"] * 5)
+    story.incident("-------+", size=19)
+    finding = Finding(None, story.recovery, advise(story.recovery), None)
+    scenario = parse(scenario_text(finding, BreakerRules(), None))
+    assert (scenario.deliveries, scenario.failures.invalid, scenario.policies) == (50, 0.1, {"current": POLICY})
+    assert [(one.at, one.duration) for one in scenario.outages] == [(30 * HOUR, 64 * SECOND)]
+    assert [(one.share, one.attempts) for one in scenario.failures.recovery] == [(0.2, 2)]
+
+
+def test_the_code_and_the_setting_keep_the_rest_of_the_policy():
+    policy = Policy(5, "90m", base="1500ms", factor=3, cap="41s", floor="1s", jitter="full", on_unknown="hold")
+    names = {"Policy": Policy}
+    exec(change.for_handler("export", [""], policy).text, names)
+    assert names["policy"] == policy
+    setting = tomllib.loads(change.for_handler("queue.orders", ["orders"], policy).text)
+    queue = {"kind": "rabbitmq", "url": "env:ORDERS_URL", **setting}
+    assert Redrive(queues={"orders": queue}).job_handlers["queue.orders"].policy == policy
+    assert change.for_handler("cleanup", ["notes"], policy).kind == "none"
