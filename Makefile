@@ -68,10 +68,12 @@ bench-mechanisms: ## Compare the worker mechanisms, and benchmark sending to, co
 bench-tuning: ## Benchmark the tools for tuning retry policies
 	@tools/setup --bench
 	@$(PY) benchmarks/tune.py
+	@$(PY) benchmarks/simulation.py
 
-pictures: ## Regenerate the console screenshots in docs/pictures
+pictures: ## Regenerate the console screenshots and charts in docs/pictures
 	@tools/setup
 	@$(PY) -m tests.acceptance.console_pictures
+	@$(PY) tools/simulation_pictures.py
 
 clean: ## Delete virtual environments, build output and caches
 	rm -rf .venv .venv-* build dist .mypy_cache .ruff_cache .pytest_cache .hypothesis .import_linter_cache

@@ -109,6 +109,7 @@ def main() -> None:
         cli("destination", "add", code=2)
         cli("init")
         cli("check")
+        cli("simulate", "sweep")
         run_job()
         send_rejected_webhook(inbox)
         passed = "job, signed webhook"

@@ -21,7 +21,7 @@ from redrive.cli.main import app as commands
 from redrive.console.server import Server
 from redrive.domain.actor import Role
 
-HERE: Final = ("config", "version")
+HERE: Final = ("config", "simulate", "version")
 """These are about this machine."""
 AT_THE_LEDGER: Final = {
     "init": (),

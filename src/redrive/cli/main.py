@@ -132,6 +132,7 @@ _SECTIONS: Final = {
         "timeline": "timeline",
         "doctor": "doctor",
         "tune": "tune",
+        "simulate": "simulate",
         "figures": "why",
         "metrics": "metrics",
         "envelope": "envelope",

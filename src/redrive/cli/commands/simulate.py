@@ -1,0 +1,115 @@
+"""``simulate``: compare retry policies on a scenario."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from redrive.cli.command import command
+from redrive.cli.output import Output
+from redrive.cli.session import Session
+from redrive.errors import InvalidInput
+
+Name = Annotated[
+    str | None, typer.Argument(help="Name of a built-in scenario, or path of a TOML file", metavar="[SCENARIO]")
+]
+Html = Annotated[
+    Path | None,
+    typer.Option("--html", help="Also write a report with charts; requires the reports extra", metavar="FILE"),
+]
+Seed = Annotated[
+    int | None, typer.Option("--seed", help="Random seed (default: the scenario's seed, or 1)", metavar="N")
+]
+Fleet = Annotated[str, typer.Option("--fleet", help="Fleet to simulate: warm, from-zero or both", metavar="KIND")]
+List = Annotated[bool, typer.Option("--list", help="List the built-in scenarios")]
+Print = Annotated[bool, typer.Option("--print", help="Print the scenario's TOML instead of running it")]
+
+
+def register(app: typer.Typer) -> None:
+    """Add this module's command to the top-level ``redrive`` command group."""
+    command(app, "simulate")(simulate)
+
+
+def simulate(
+    session: Session,
+    scenario: Name = None,
+    html: Html = None,
+    seed: Seed = None,
+    fleet: Fleet = "both",
+    list_scenarios: List = False,
+    print_source: Print = False,
+) -> int | None:
+    """Compare retry policies on a simulated workload.
+
+    Runs the real retry, rate limit and circuit breaker rules in virtual time. It needs no ledger and sends nothing. To
+    write your own scenario, save a built-in one with --print and edit it.
+
+    Example: redrive simulate outage --html report.html
+    """
+    from redrive.simulation.scenario import built_in, load
+
+    out = session.out
+    if (list_scenarios or print_source) and (html is not None or seed is not None or fleet != "both"):
+        raise InvalidInput("--list and --print do not run a simulation", hint="remove --html, --seed and --fleet")
+    if list_scenarios:
+        if scenario is not None or print_source:
+            raise InvalidInput("--list does not take a scenario", param="scenario", hint="remove --list")
+        _list(out)
+    elif scenario is None:
+        hint = f"give the path of a TOML file, or one of {', '.join(built_in())}"
+        raise InvalidInput("a scenario is required", param="scenario", hint=hint)
+    elif not print_source:
+        _run(out, scenario, html, seed, fleet)
+    elif out.is_table:
+        out.raw(load(scenario).source)
+    else:
+        out.document({"scenario": scenario, "toml": load(scenario).source})
+    return 0
+
+
+def _list(out: Output) -> None:
+    from redrive.simulation.scenario import built_in, parse
+
+    rows = [(name, parse(text, name).description) for name, text in built_in().items()]
+    if out.is_table:
+        out.table(("SCENARIO", "DESCRIPTION"), rows)
+    else:
+        out.records({"scenario": name, "description": description} for name, description in rows)
+
+
+def _run(out: Output, name: str, html: Path | None, seed: int | None, fleet: str) -> None:
+    from redrive.simulation import charts, engine, report, summary
+    from redrive.simulation.fleet import Scaling
+    from redrive.simulation.scenario import MAX_SEED, load
+
+    fleets = [one for one in Scaling if fleet in (one, "both")]
+    if not fleets:
+        raise InvalidInput("--fleet must be warm, from-zero or both", param="fleet")
+    scenario = load(name)
+    if seed is not None:
+        if not 0 <= seed <= MAX_SEED:
+            raise InvalidInput(f"--seed must be from 0 to {MAX_SEED:,}", param="seed")
+        scenario = replace(scenario, seed=seed)
+    if html is not None:
+        report.prepare(html)
+        if html.exists() and Path(name).exists() and html.samefile(name):
+            raise InvalidInput("--html would overwrite the scenario", param="html", hint="use --html report.html")
+    with out.progress("simulating deliveries") as progress:
+        results = engine.simulate(scenario, fleets, progress)
+    if html is not None:
+        report.write(html, charts.render(scenario, results))
+    if not out.is_table:
+        figures = [result.as_dict() for result in results]
+        out.document({"scenario": name, "seed": scenario.seed, "deliveries": scenario.deliveries, "results": figures})
+        return
+    out.line(scenario.description or name, "bold")
+    out.line(summary.setup(scenario))
+    policies = list(scenario.policies)
+    for scaling, group in summary.by_fleet(results).items():
+        out.line("")
+        out.table([summary.FLEET_TITLES[scaling].upper(), *policies], summary.rows(group), right=policies)
+    if html is not None:
+        out.note(f"wrote {html}")

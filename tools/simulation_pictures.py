@@ -1,0 +1,19 @@
+"""Regenerate the charts in docs/simulation.md from the report of ``redrive simulate outage``."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from redrive.simulation.charts import render
+from redrive.simulation.engine import simulate
+from redrive.simulation.scenario import load
+
+PICTURES = Path(__file__).parents[1] / "docs" / "pictures"
+NAMES = ("trade-offs", "success", "backlog", "fleets", "capacity")
+
+if __name__ == "__main__":
+    scenario = load("outage")
+    charts = re.findall(r"<svg.*?</svg>", render(scenario, simulate(scenario)), re.DOTALL)
+    for name, svg in zip(NAMES, charts, strict=True):
+        (PICTURES / f"simulate-{name}.svg").write_text(" ".join(svg.split()) + "\n", encoding="utf-8")
