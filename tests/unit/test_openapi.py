@@ -64,3 +64,14 @@ def test_descriptions_use_the_units_and_meaning_of_their_own_schema() -> None:
     assert "cleanup" in schemas["Sweep"]["properties"]["policy"]["description"]
     assert "retry" in schemas["NewJob"]["properties"]["policy"]["description"]
     assert "Retry" in schemas["Destination"]["properties"]["policy"]["description"]
+
+
+def test_schemas_avoid_constructs_that_break_client_generators() -> None:
+    objects: list[dict[str, Any]] = []
+    json.loads(text(), object_hook=lambda node: objects.append(node) or node)
+    schemas = [node for node in objects if isinstance(node.get("type"), str | list)]
+    assert schemas
+    for schema in schemas:
+        types = {schema["type"]} if isinstance(schema["type"], str) else set(schema["type"])
+        assert len(types - {"null"}) <= 1, f"use oneOf with one type per alternative: {schema}"
+        assert "array" not in types or schema.keys() & {"items", "prefixItems"}, f"add items: {schema}"

@@ -32,8 +32,8 @@ def describe(schema: Mapping[str, Any], owner: str = "") -> dict[str, Any]:
         result["properties"] = {name: describe_field(part, name, owner) for name, part in schema["properties"].items()}
     if "items" in schema:
         result["items"] = describe(schema["items"], owner)
-    if "anyOf" in schema:
-        result["anyOf"] = [describe(part, owner) for part in schema["anyOf"]]
+    for union in schema.keys() & {"anyOf", "oneOf"}:
+        result[union] = [describe(part, owner) for part in schema[union]]
     return result
 
 

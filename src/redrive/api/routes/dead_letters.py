@@ -10,7 +10,7 @@ from redrive.api.requests import says
 from redrive.api.responses import Listed
 from redrive.api.route import Row
 from redrive.api.routes.pagination import After, Limit, Reason, Which, common, with_filters
-from redrive.api.routes.work import decoded
+from redrive.api.routes.work import Base64
 from redrive.domain.actor import Role
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.recovery import MAX_GENERATIONS
@@ -121,7 +121,7 @@ class Correction:
 
     delivery: DeliveryId
     payload: Annotated[Any, says("Corrected JSON payload.")] = None
-    payload_base64: Annotated[str | None, says("Base64 bytes of an event to send instead of `payload`.")] = None
+    payload_base64: Annotated[Base64, says("Base64 bytes of an event to send instead of `payload`.")] = None
     reason: Reason
     doubts_settled: Annotated[
         bool, says("Proceed even if an attempt may have taken effect. Check with the receiver first.")
@@ -139,7 +139,7 @@ def correct_delivery(caller: Caller, given: Correction) -> Corrected:
     """Close a dead letter and enqueue a new delivery, with a new ID and a corrected payload."""
     made = caller.app.letters.correct(
         given.delivery,
-        given.payload if given.payload_base64 is None else decoded(given.payload_base64),
+        given.payload if given.payload_base64 is None else given.payload_base64,
         reason=given.reason,
         actor=caller.actor,
         doubts_settled=given.doubts_settled,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import binascii
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
@@ -30,8 +29,12 @@ T = TypeVar("T")
 MOST: Final = 500
 _KEY: Final = Kind(
     {
-        "anyOf": [
-            {"type": ["string", "integer", "boolean", "array"]},
+        # Client generators need one type per alternative, and "items" on every array.
+        "oneOf": [
+            {"type": "string"},
+            {"type": "integer"},
+            {"type": "boolean"},
+            {"type": "array", "items": {}},
             {"type": "object", "properties": {"uuid": {"type": "string"}}, "required": ["uuid"]},
             {"type": "object", "properties": {"hex": {"type": "string"}}, "required": ["hex"]},
         ]
@@ -59,6 +62,21 @@ def _time(value: Any, where: str) -> str | None:
     return value
 
 
+def decoded(payload_base64: str, param: str = "payload_base64") -> bytes:
+    """Decode a base64 payload."""
+    try:
+        return base64.b64decode(payload_base64, validate=True)
+    except (TypeError, ValueError):
+        raise InvalidInput(f"{param} must be a base64 string", param=param) from None
+
+
+Base64 = Annotated[
+    bytes | None,
+    Kind({"type": "string"}, lambda value, where, caller: None if value is None else decoded(value, where)),
+]
+"""A binary payload. It is limited by ``max_payload`` instead of the maximum length of a string parameter."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewEvent:
     """An event: one delivery for each of the tenant's destinations that subscribes to its type."""
@@ -67,7 +85,7 @@ class NewEvent:
     event_id: JsonKey = None
     unique: Annotated[bool, says("Skip deduplication and always create a new event.")] = False
     payload: Annotated[Any, says("JSON payload. Object keys are sent in sorted order.")] = field(default_factory=dict)
-    payload_base64: Annotated[str | None, says("Base64 bytes to send unchanged instead of `payload`.")] = None
+    payload_base64: Annotated[Base64, says("Base64 bytes to send unchanged instead of `payload`.")] = None
     content_type: str = "application/json"
     tenant: Owner
     scope: str | None = None
@@ -108,20 +126,12 @@ async def publish_events(caller: Caller, given: NewEvents) -> Listed[PublishedEv
 def _event(given: NewEvent) -> Event:
     payload = given.payload
     if given.payload_base64 is not None:
-        payload = decoded(given.payload_base64)
+        payload = given.payload_base64
     elif isinstance(payload, str) and is_json_type(given.content_type):
         payload = canonical_json(payload)
     identity = _identity(given.event_id, given.unique, "event_id")
     rest = (given.scope, given.content_type, given.occurred_at)
     return Event(given.event_type, payload, identity, given.tenant, *rest)
-
-
-def decoded(payload_base64: str) -> bytes:
-    """Decode a base64 payload."""
-    try:
-        return base64.b64decode(payload_base64, validate=True)
-    except (binascii.Error, ValueError):
-        raise InvalidInput("payload_base64 is not base64", param="payload_base64") from None
 
 
 def _identity(key: Key, unique: bool, param: str) -> Key | Unique:
