@@ -83,3 +83,51 @@ def test_both_work_under_one_address(here: Night, address: str) -> None:
         assert (page.status_code, "moving" in page.text) == (200, True)
         assert browser.get("/").text == "the shop at /, []", "the console's cookies are its own"
     assert [pause.actor for pause in here.app.operations.pausing.board().pauses] == ["ada"]
+
+
+SESSION_AUTHENTICATION = """
+import django
+from django.conf import settings
+
+settings.configure(
+    SECRET_KEY="for this test only",
+    INSTALLED_APPS=["django.contrib.sessions"],
+    DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}},
+)
+django.setup()
+
+from django.contrib.sessions.backends.db import SessionStore
+from django.core.management import call_command
+from starlette.testclient import TestClient
+
+from redrive import Redrive
+from redrive.api import Api
+from redrive.console import Console
+from redrive.domain.actor import Actor, Role
+
+call_command("migrate", verbosity=0)
+session = SessionStore()
+session["user"] = "ada"
+session.create()
+
+
+def resolve_actor(request):
+    user = SessionStore(request.cookies["sessionid"]).get("user")
+    django.db.close_old_connections()
+    return Actor(user, Role.VIEWER, "console") if user else None
+
+
+with Redrive() as app:
+    app.init()
+    for site, path in ((Console, "/help"), (Api, "/api/v1/deliveries")):
+        for key in (session.session_key, "expired-session"):
+            client = TestClient(site(app, resolve_actor=resolve_actor), cookies={"sessionid": key})
+            print(client.get(path).status_code)
+"""
+
+
+@pytest.mark.promise("console-mounts")
+def test_a_synchronous_resolver_can_read_a_django_session(tmp_path: Path) -> None:
+    command = [sys.executable, "-c", SESSION_AUTHENTICATION]
+    result = python.run(command, cwd=tmp_path, env=environment(), capture_output=True, text=True, check=False)
+    assert result.stdout.split() == ["200", "403", "200", "401"], result.stderr

@@ -14,8 +14,10 @@ ResolveActor = Callable[[Any], "Actor | Awaitable[Actor | None] | None"]
 
 
 async def resolved(resolve: ResolveActor, request: object) -> Actor | None:
-    """Call a sync or async resolver and return the request's user."""
-    found = resolve(request)
+    """Return the request's user. A synchronous resolver runs in a thread, so that it can query a database."""
+    from starlette.concurrency import run_in_threadpool  # requires the console extra
+
+    found = resolve(request) if inspect.iscoroutinefunction(resolve) else await run_in_threadpool(resolve, request)
     return await found if inspect.isawaitable(found) else found
 
 
