@@ -27,6 +27,7 @@ from redrive.api.responses import Tagged, told
 from redrive.api.router import BELOW, Row, routes
 from redrive.auth.denials import Refusals
 from redrive.auth.resolver import ResolveActor, from_own_page, resolved
+from redrive.config.recovery import with_file_rules
 from redrive.domain.actor import Actor
 from redrive.domain.gates import Rate
 from redrive.domain.payload import parse_json_bytes
@@ -51,10 +52,12 @@ class Api:
     Args:
         app: The redrive application.
         resolve_actor: Function that maps a Starlette request to an ``Actor``, using the host application's
-            authentication. If it returns None, a bearer token is required.
+            authentication. If it returns None, a bearer token is required. A synchronous function runs in a thread.
         origin: Public origin, such as ``https://ops.example.com``. Needed only if a proxy rewrites the Host header.
         rate: Request rate limit per caller.
         most_bytes: Maximum request body size. Defaults to 8 MiB or twice the payload limit, whichever is larger.
+        read_config: Apply the ``[recovery]`` table of the configuration file to ``app``, so that replays follow the
+            same rules as on the command line.
     """
 
     def __init__(
@@ -65,7 +68,10 @@ class Api:
         origin: str | None = None,
         rate: str = "1000/s",
         most_bytes: int | None = None,
+        read_config: bool = True,
     ) -> None:
+        if read_config:
+            app.recovery = with_file_rules(app.recovery, app.url, app.environment)
         self._app = app
         self._resolve = resolve_actor
         self._origin = origin

@@ -14,6 +14,7 @@ from starlette.types import Receive, Scope, Send
 
 from redrive.auth.denials import Refusals
 from redrive.auth.resolver import ResolveActor
+from redrive.config.recovery import with_file_rules
 from redrive.console import error_page as failing
 from redrive.console.access import TOKEN, Access, guarded, read_form
 from redrive.console.background_queries import Late
@@ -120,12 +121,23 @@ class Console:
     Args:
         app: The application to operate.
         resolve_actor: A function that returns the user for a request, using the host application's authentication. By
-            default, users sign in with a token from ``app.tokens``.
+            default, users sign in with a token from ``app.tokens``. A synchronous function runs in a thread.
         origin: The console's public origin, such as ``https://ops.example.com``. Required only if a proxy rewrites the
-            Host header.
+            Host header. An ``https`` origin also marks cookies as ``Secure``.
+        read_config: Apply the ``[recovery]`` table of the configuration file to ``app``, so that replays follow the
+            same rules as on the command line.
     """
 
-    def __init__(self, app: Redrive, *, resolve_actor: ResolveActor | None = None, origin: str | None = None) -> None:
+    def __init__(
+        self,
+        app: Redrive,
+        *,
+        resolve_actor: ResolveActor | None = None,
+        origin: str | None = None,
+        read_config: bool = True,
+    ) -> None:
+        if read_config:
+            app.recovery = with_file_rules(app.recovery, app.url, app.environment)
         self._app = app
         self._access = Access(app, resolve_actor, origin)
         self._refusals = Refusals(app)
@@ -231,10 +243,7 @@ class Console:
         return response
 
     async def _follow_link(self, request: Request) -> Response:
-        """Sign in with a one-time link.
-
-        Responds with a forwarding page, because browsers withhold a SameSite=Strict cookie after a cross-site redirect.
-        """
+        """Sign in with a one-time link, and respond with a page that forwards to the overview."""
         asked = Asked(self._app, request, {})
         if request.method == "HEAD":  # link checkers must not consume the link
             return Response()

@@ -25,6 +25,11 @@ class Ceiling:
     deliveries: int
     rate: Rate
 
+    def tightened_by(self, other: Ceiling) -> Ceiling:
+        """Return the smaller size and the slower rate of the two limits."""
+        slower = max(other.rate, self.rate, key=lambda rate: rate.interval_ns)
+        return Ceiling(min(self.deliveries, other.deliveries), slower)
+
 
 @dataclass(frozen=True, slots=True)
 class RecoveryRules:
@@ -79,6 +84,17 @@ class RecoveryRules:
         )
         proof = f"; proof for {', '.join(sorted(self.proof_for))}" if self.proof_for else ""
         return f"{alone} without approval; at most {roles}{proof}; plans are good for {self.good_for // MINUTE} min"
+
+    def tightened_by(self, other: RecoveryRules) -> RecoveryRules:
+        """Return the stricter value of each rule."""
+        thresholds = [rules.approve_over for rules in (self, other) if rules.approve_over is not None]
+        return RecoveryRules(
+            approve_over=min(thresholds, default=None),
+            proof_for=self.proof_for | other.proof_for,
+            good_for=min(self.good_for, other.good_for),
+            operator=self.operator.tightened_by(other.operator),
+            approver=self.approver.tightened_by(other.approver),
+        )
 
     def needs_second(self, count: int) -> bool:
         """Return whether a plan of ``count`` deliveries needs a second person's approval."""

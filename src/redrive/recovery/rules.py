@@ -29,6 +29,11 @@ def in_force(tx: Tx, configured: RecoveryRules) -> RecoveryRules:
     return replace(configured, approve_over=RecoveryRules.parse(json.loads(newest[0][1])).approve_over)
 
 
+def is_stored(tx: Tx) -> bool:
+    """Return whether the ledger has an approval threshold, which overrides every process's configuration."""
+    return bool(tx.rows(sql("audit_newest"), (RULES, RULES, 0)))
+
+
 def approve_over(
     tx: Tx,
     now: int,

@@ -222,9 +222,11 @@ def rules(
 ) -> int | None:
     """Show or set the plan size above which a second person must approve.
 
-    The threshold is stored in the ledger and overrides every user's configuration. Changing it requires --reason and is
-    recorded in the audit log.
+    A threshold set with --approve-over is stored in the ledger and overrides every user's configuration. Changing it
+    requires --reason and is recorded in the audit log.
     """
+    from redrive.recovery.rules import is_stored
+
     plans = session.backend().plans
     if approve_over is not None:
         check_reason(reason or "")
@@ -237,6 +239,10 @@ def rules(
         session.out.line("plans never require approval")
     else:
         session.out.line(f"a second person must approve plans of more than {plural(over, 'delivery')}")
+    if session.out.is_table and session.far is None and not session.app().ledger.read_sync(is_stored):
+        threshold = "never" if over is None else over
+        session.out.note("this threshold is not stored in the ledger, so it applies only with this configuration")
+        session.out.note(f"to enforce it everywhere: redrive plan rules --approve-over {threshold} --reason policy")
     return 0
 
 

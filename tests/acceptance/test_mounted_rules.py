@@ -1,0 +1,106 @@
+"""A mounted console or API enforces the replay rules that the command line shows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import fields
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.acceptance.api_rig import Desk
+from tests.acceptance.cli_rig import ok
+from tests.acceptance.console_rig import INVALID, SECOND, Night, night
+from tests.acceptance.test_console import form
+
+from redrive import Redrive
+from redrive.api import Api
+from redrive.console import Console
+from redrive.domain.recovery_rules import RecoveryRules
+from redrive.errors import ConfigError
+
+FILE = Path("redrive.toml")
+
+
+@pytest.fixture(autouse=True)
+def working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def here(tmp_path: Path) -> Iterator[Night]:
+    """Ten dead letters, an application with the default rules, and a file that requires approval above five."""
+    FILE.write_text('environment = "test"\nrecovery.approve_over = 5')
+    with night(tmp_path / "redrive.db", approve_over=RecoveryRules().approve_over) as here:
+        here.destination("crm")
+        here.publish(10)
+        here.work(INVALID)
+        here.desk.pass_time(SECOND)
+        yield here
+
+
+def test_the_api_requires_approval(here: Night) -> None:
+    admin = Desk(here).person()
+    assert admin.get("/redrives/rules")["approve_over"] == ok("plan", "rules", "-o", "json").json["approve_over"] == 5
+    assert admin.post("/redrives", destination=here.ids["crm"], reason="fixed")["awaits_approval"]
+
+
+def test_the_console_requires_approval(here: Night) -> None:
+    browser = here.browser()
+    action, values = form(
+        browser.get("/redrives/new", params={"destination": here.ids["crm"]}).text, "Request approval"
+    )
+    browser.post(action, data=values | {"reason": "fixed"})
+    assert [(plan.selected, plan.needs_approval) for plan in here.app.plans.list()] == [(10, True)]
+    assert not here.app.releases.going_out()
+
+
+def test_the_command_explains_how_to_enforce_the_threshold_everywhere(here: Night) -> None:
+    suggestion = ok("plan", "rules").err.rpartition(": redrive ")[2]
+    ok(*suggestion.split())
+    assert here.app.plans.rules().approve_over == 5
+    assert ok("plan", "rules").err == ""
+
+
+@pytest.mark.parametrize(
+    ("code", "file", "enforced", "warns"),
+    [
+        ({}, 'recovery.approve_over = "never"', None, False),
+        ({}, 'environment = "staging"\nrecovery.approve_over = "never"', 1000, True),
+        ({}, 'ledger = "sqlite:///other.db"\nrecovery.approve_over = "never"', 1000, True),
+        ({"approve_over": 50}, "recovery.approve_over = 5", 5, False),
+        ({"approve_over": 50}, 'recovery.good_for = "1h"', 50, True),
+        ({"approve_over": "never"}, "", None, False),
+    ],
+)
+def test_the_file_never_weakens_rules_set_in_code_or_for_another_ledger(
+    code: dict[str, Any], file: str, enforced: int | None, warns: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    FILE.write_text(file)
+    app = Redrive(recovery=code)
+    Console(app)
+    assert (app.recovery.approve_over, bool(caplog.records)) == (enforced, warns)
+
+
+def test_every_rule_can_be_tightened() -> None:
+    limit = {"deliveries": 1, "rate": "1/s"}
+    table = {"approve_over": 0, "proof_for": ["permanent"], "good_for": "1m", "operator": limit, "approver": limit}
+    assert table.keys() == {field.name for field in fields(RecoveryRules)}
+    strict = RecoveryRules.parse(table)
+    assert strict.tightened_by(RecoveryRules()) == RecoveryRules().tightened_by(strict) == strict
+
+
+def test_variables_select_the_file_and_profile(monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("ops.toml").write_text("profile.prod.recovery.approve_over = 7")
+    for name, value in {"CONFIG": "ops.toml", "PROFILE": "prod", "HOST_APPLICATION_OPTION": "1"}.items():
+        monkeypatch.setenv(f"REDRIVE_{name}", value)
+    app = Redrive()
+    Api(app)
+    assert app.recovery.approve_over == 7
+
+
+def test_an_invalid_file_is_an_error_unless_it_is_ignored() -> None:
+    FILE.write_text("recovery.approve_ower = 5")
+    with pytest.raises(ConfigError):
+        Console(Redrive())
+    Console(Redrive(), read_config=False)
