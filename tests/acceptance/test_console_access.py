@@ -72,7 +72,7 @@ def test_link_works_once_and_sign_out_ends_the_session(here: Night) -> None:
     answer = browser.get(link)
     cookie = answer.headers["set-cookie"].lower()
     assert "You are signed in" in answer.text
-    assert all(word in cookie for word in ("httponly", "samesite=strict", "path=/;"))
+    assert all(word in cookie for word in ("httponly", "samesite=lax", "path=/;"))
     assert browser.get("/").status_code == 200
     assert "already used" in TestClient(Console(here.app)).get(link).text
     kept = dict(browser.cookies)

@@ -195,7 +195,7 @@ def test_a_missing_service_fails_and_says_what_to_install(
 
 def test_who_cannot_install_is_told_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    packages = "postgresql pgbouncer nodejs npm chromium prometheus redis-server rabbitmq-server"
+    packages = "postgresql pgbouncer nodejs npm chromium prometheus nginx redis-server rabbitmq-server"
     with pytest.raises(Missing, match=f"apt-get install --no-install-recommends {packages}\n"):
         needs.install(needs.NEEDS)
 

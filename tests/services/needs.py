@@ -1,4 +1,4 @@
-"""What the tests and benchmarks need from the machine: PostgreSQL, pgbouncer, brokers, Node.js, promtool, Chromium.
+"""Programs that the tests and benchmarks need, such as PostgreSQL, brokers, nginx and Chromium.
 
 Standard library only and by itself, since `tools/setup --services` runs it as a script: without argument it
 says what is missing, with ``--install`` it installs that where it can. Root on a machine with apt-get can;
@@ -92,6 +92,7 @@ NEEDS = [
     Need("Chromium", chromium_program, ("chromium",), "Chromium on PATH"),
     Need("npm", lambda: _program("npm"), ("npm",), "npm"),
     Need("promtool", lambda: _program("promtool"), ("prometheus",), "promtool of Prometheus 2.40 or later"),
+    Need("nginx", lambda: _program("nginx"), ("nginx",), "nginx with its SSL module on PATH"),
     Need("Redis", lambda: _program("redis-server"), ("redis-server",), "redis-server 7 or later on PATH"),
     Need("RabbitMQ", rabbitmq_program, ("rabbitmq-server",), "rabbitmq-server 3.10 or later and epmd on PATH"),
 ]
@@ -167,7 +168,8 @@ def install(absent: list[Need]) -> None:
             # The lists are absent on a fresh machine, or too old to name what the mirror has.
             apt_get("update")
             apt_get(*command)
-    services = [name for name in ("pgbouncer", "prometheus", "redis-server", "rabbitmq-server") if name in packages]
+    daemons = ("nginx", "pgbouncer", "prometheus", "redis-server", "rabbitmq-server")
+    services = [name for name in daemons if name in packages]
     if "rabbitmq-server" in services:
         services += ["epmd.socket", "epmd.service"]
     if services and (systemctl := shutil.which("systemctl")):

@@ -48,6 +48,9 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "tenant": [(c, c) for c in ("acme", "b", "c", "d", "e")],
     "check_schemas": [("true", True), ("false", False), ("true", True), ("false", False), ("true", True)],
     "console": [(f"127.0.0.1:{n}", ("127.0.0.1", n)) for n in (1, 2, 3, 4, 5)],
+    "public_url": [(f"HTTPS://Ops.example.com:443/{c}/", f"https://ops.example.com/{c}") for c in "ABcde"],
+    "trusted_proxies": [(f"10.{n}.0.0/16,::1", (f"10.{n}.0.0/16", "::1/128")) for n in range(5)],
+    "sign_in_link": [("false", False), ("true", True), ("false", False), ("true", True), ("false", False)],
     "log_format": [(form, form) for form in ("json", "text", "json", "text", "json")],
     "actor": [(f"{c}@host", f"{c}@host") for c in "abcde"],
 }
@@ -527,3 +530,16 @@ def test_a_schedule_that_cannot_be_is_refused_with_its_place(tmp_path: Path, lin
     (tmp_path / "redrive.toml").write_text(f"[schedules.s]\n{line}\n")
     with pytest.raises(ConfigError, match=said):
         load(environ={}, cwd=tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        *(("public_url", url) for url in ("redrive", "//example.com", "/a/../b", "/a;b", "https://u:p@example.com")),
+        *(("trusted_proxies", proxy) for proxy in ("proxy.example.com", "10.0.0.5/8")),
+    ],
+)
+def test_malformed_proxy_settings_are_rejected(name: str, value: str, tmp_path: Path) -> None:
+    with pytest.raises(ConfigError) as caught:
+        load({name: value}, environ={}, cwd=tmp_path)
+    assert caught.value.param == name

@@ -37,7 +37,8 @@ def unknown(text: str) -> list[str]:
             continue
         while words and command is not None and hasattr(command, "commands"):
             command = command.commands.get(words.pop(0))
-        options = {"--help"} if command is None else {"--help", *(name for one in command.params for name in one.opts)}
+        params = () if command is None else command.params
+        options = {"--help", *(name for one in params for name in (*one.opts, *one.secondary_opts))}
         if command is None or not options.issuperset(OPTION.findall(found[2])):
             missing.append(found[0])
         elif words and text[: found.start()].endswith(("`", "$ ")) and not takes_arguments(command):

@@ -135,6 +135,21 @@ SETTINGS: Final[Mapping[str, Any]] = {
     "tenant": _setting(
         str | None, "--tenant", text="Tenant to act on (default: the tenant named default)", metavar="NAME"
     ),
+    "public_url": _setting(
+        str | None,
+        "--public-url",
+        text="URL or path prefix at which a reverse proxy serves the console and API (default: none)",
+        metavar="URL",
+    ),
+    "trusted_proxies": _setting(
+        list[str] | None,
+        "--trusted-proxies",
+        text="Proxy address or network whose X-Forwarded headers are accepted; repeatable (default: 127.0.0.1)",
+        metavar="CIDR",
+    ),
+    "sign_in_link": _setting(
+        bool | None, "--sign-in-link/--no-sign-in-link", text="Print an admin sign-in link at startup (default: on)"
+    ),
     "console": _setting(
         str | None,
         "--console",

@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Iterator
 from importlib.util import find_spec
 from typing import Final
+from urllib.parse import urlsplit
 
 from redrive.cli.session import Session
 from redrive.domain.actor import Role
@@ -15,7 +16,7 @@ _NEEDED: Final = ("starlette", "jinja2", "uvicorn")
 
 @contextlib.contextmanager
 def served(session: Session) -> Iterator[None]:
-    """Serve the console and the API for the duration of the block, and print a single-use sign-in link."""
+    """Serve the console and the API for the duration of the block, and print the console's URL."""
     place = session.settings.console
     if place is None:
         yield
@@ -27,13 +28,23 @@ def served(session: Session) -> Iterator[None]:
     from redrive.api import Api
     from redrive.api.application import beside
     from redrive.console import Console
-    from redrive.console.server import Server
+    from redrive.console.server import Server, under_prefix
 
-    app = session.app()
-    server = Server(beside(Api(app), Console(app)), *place, only=session.settings.is_set("console"))
+    app, settings = session.app(), session.settings
+    public = urlsplit(settings.public_url or "")
+    origin = f"{public.scheme}://{public.netloc}" if public.netloc else None
+    # The session has already applied the configuration, including --config and --profile.
+    site = beside(Api(app, origin=origin, read_config=False), Console(app, origin=origin, read_config=False))
+    # A proxy expects a fixed port, so do not fall back to a free one.
+    fixed_port = settings.is_set("console") or settings.is_set("public_url")
+    server = Server(under_prefix(site, public.path), *place, only=fixed_port, trusted_proxies=settings.trusted_proxies)
     try:
-        link = app.tokens.link(session.settings.actor, Role.ADMIN)
-        session.out.note(f"console: {server.address}/sign-in/{link} (single-use link, valid for one hour)")
+        url = (origin or server.address) + public.path
+        if settings.sign_in_link:
+            link = app.tokens.link(settings.actor, Role.ADMIN)
+            session.out.note(f"console: {url}/sign-in/{link} (single-use link, valid for one hour)")
+        else:
+            session.out.note(f"console: {url}/ (sign in with a token from redrive token create)")
         yield
     finally:
         server.close()

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
+from ipaddress import ip_network
 from typing import Any, Final
 
 from redrive.bridge.settings import parse_queues
@@ -24,6 +26,10 @@ AS_SLOTS: Final = "slots"
 OFF: Final = "off"
 """The value of ``console`` that disables the console."""
 _UNITS: Final = {"": 1, "B": 1, "KIB": 1024, "MIB": MIB, "KB": 1000, "MB": 1_000_000}
+_PUBLIC_URL: Final = re.compile(
+    r"(?P<origin>https?://([\w.-]+|\[[0-9a-f:]+\])(:\d{1,5})?)?(?P<prefix>(/[\w~-][\w.~-]*)*)/?",
+    re.ASCII | re.IGNORECASE,
+)
 _WORDS: Final = {
     **dict.fromkeys(("1", "true", "yes", "on"), True),
     **dict.fromkeys(("0", "false", "no", "off"), False),
@@ -156,6 +162,22 @@ def _place(raw: Any, text: bool) -> tuple[str, int] | None:
     return host.strip("[]"), int(port)
 
 
+def _public_url(raw: Any, text: bool) -> str:
+    match = _PUBLIC_URL.fullmatch(_text(raw))
+    if match is None:
+        raise Expected("a URL such as https://ops.example.com/redrive, or a path such as /redrive")
+    # Browsers send the Origin header in lower case and without a default port.
+    origin = (match["origin"] or "").lower()
+    return origin.removesuffix(":443" if origin.startswith("https:") else ":80") + match["prefix"]
+
+
+def _proxies(raw: Any, text: bool) -> tuple[str, ...]:
+    try:
+        return tuple(str(ip_network(_text(item))) for item in _many(raw, text))
+    except ValueError:
+        raise Expected("a list of IP addresses or networks, for example 10.0.0.5 or 10.0.0.0/24") from None
+
+
 def _log_format(raw: Any, text: bool) -> str:
     if raw not in ("text", "json"):
         raise Expected("text or json")
@@ -201,5 +223,8 @@ READERS: Final[Mapping[str, Callable[[Any, bool], Any]]] = {
     "actor": lambda raw, text: check_label(raw, "actor"),
     "check_schemas": _boolean,
     "console": _place,
+    "public_url": _public_url,
+    "trusted_proxies": _proxies,
+    "sign_in_link": _boolean,
     "log_format": _log_format,
 }

@@ -71,8 +71,10 @@ _OTHER_NAMES: Final = {
     "grace": "drain",
     "lease_timeout": "lease",
     "max_payload_bytes": "max_payload",
+    "path_prefix": "public_url",
     "poll_interval": "poll",
     "reap_interval": "reap",
+    "root_path": "public_url",
     "url": "ledger",
     "user": "actor",
     "visibility_timeout": "lease",
@@ -122,6 +124,11 @@ class Settings:
         actor: Default name that commands record in the audit log.
         check_schemas: Reject events that fail their JSON Schema when they are published.
         console: Host and port on which ``redrive up`` serves the console. The value ``off`` disables it.
+        public_url: URL at which a reverse proxy serves ``redrive up``, such as ``https://ops.example.com/redrive``,
+            or only its path prefix.
+        trusted_proxies: Addresses or networks (CIDRs) of the proxies whose ``X-Forwarded-For`` and
+            ``X-Forwarded-Proto`` headers ``redrive up`` accepts. If unset, ``FORWARDED_ALLOW_IPS`` or else 127.0.0.1.
+        sign_in_link: Print an admin sign-in link when ``redrive up`` starts. Turn this off if the output is logged.
         log_format: Format of worker logs: ``text`` or ``json``.
         mechanism: How idle workers learn of due deliveries: ``database``, or the URL of a Redis, RabbitMQ or SQS queue.
         origins: The source of each explicitly set value.
@@ -157,6 +164,9 @@ class Settings:
     console: tuple[str, int] | None = ("127.0.0.1", 8787)
     log_format: str = "text"
     mechanism: str = field(default=DATABASE, repr=False, kw_only=True)
+    public_url: str | None = field(default=None, kw_only=True)
+    trusted_proxies: tuple[str, ...] | None = field(default=None, kw_only=True)
+    sign_in_link: bool = field(default=True, kw_only=True)
     origins: Mapping[str, str] = field(default_factory=dict, compare=False)
 
     def origin(self, name: str) -> str:

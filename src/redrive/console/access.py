@@ -140,9 +140,9 @@ class Access:
             value,
             max_age=lasts_s if value else 0,
             path=str(request.scope.get("root_path", "")).rstrip("/") or "/",
-            secure=request.url.scheme == "https",
+            secure=request.url.scheme == "https" or (self.origin or "").startswith("https://"),
             httponly=True,
-            samesite="strict",
+            samesite="lax",  # links from other sites open signed in; check_page() protects every POST
         )
 
     def open_session(self, request: Request, response: Response, secret: str) -> None:

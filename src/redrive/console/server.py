@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import socket
 import threading
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 import uvicorn
@@ -12,7 +13,7 @@ import uvicorn
 from redrive.errors import ConfigError
 
 if TYPE_CHECKING:
-    from starlette.types import ASGIApp
+    from starlette.types import ASGIApp, Receive, Scope, Send
 
 _STOP_S: Final = 3
 _BACKLOG: Final = 1024
@@ -22,15 +23,19 @@ class Server:
     """Serves an ASGI application from construction until :meth:`close`.
 
     If ``port`` is in use, raises :class:`ConfigError` when ``only`` is true and picks a free port otherwise.
+    ``trusted_proxies`` lists the networks whose forwarding headers are accepted. None uses Uvicorn's default.
     """
 
-    def __init__(self, site: ASGIApp, host: str, port: int, *, only: bool) -> None:
+    def __init__(
+        self, site: ASGIApp, host: str, port: int, *, only: bool, trusted_proxies: Sequence[str] | None = None
+    ) -> None:
         self._socket = _bound(host, port, only=only)
         config = uvicorn.Config(
             site,
             lifespan="off",
             access_log=False,
             log_config=None,
+            forwarded_allow_ips=None if trusted_proxies is None else list(trusted_proxies),
             server_header=False,
             timeout_graceful_shutdown=_STOP_S,
         )
@@ -52,6 +57,23 @@ class Server:
         self._server.should_exit = True
         self._thread.join(2 * _STOP_S)
         self._socket.close()
+
+
+def under_prefix(site: ASGIApp, prefix: str) -> ASGIApp:
+    """Serve ``site`` under a path prefix such as ``/redrive``.
+
+    Requests without the prefix are served too, because some proxies strip it and local clients do not know it.
+    """
+
+    async def serve(scope: Scope, receive: Receive, send: Send) -> None:
+        path = scope["path"]
+        if path == prefix:
+            path += "/"
+        elif not path.startswith(f"{prefix}/"):
+            path = prefix + path
+        await site({**scope, "root_path": prefix, "path": path}, receive, send)
+
+    return serve if prefix else site
 
 
 def _bound(host: str, port: int, *, only: bool) -> socket.socket:

@@ -64,7 +64,8 @@ def check_match(caller: Caller, etag: str | None, what: str) -> None:
     """Raise :class:`Changed` if ``etag`` does not satisfy If-Match. None means that the resource does not exist."""
     if caller.if_match is None:
         return
-    wanted = {tag.strip() for tag in caller.if_match.split(",")}
+    # A compressing proxy marks ETags as weak. They still identify the same version of the resource.
+    wanted = {tag.strip().removeprefix("W/") for tag in caller.if_match.split(",")}
     if etag is None or not wanted & {"*", etag}:
         raise Changed(
             f"{what} has changed and does not match If-Match",

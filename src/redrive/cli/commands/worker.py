@@ -43,6 +43,7 @@ _WORKER: Final = (
     "retention",
     "log_format",
 )
+_SERVER: Final = ("console", "public_url", "trusted_proxies", "sign_in_link")
 UntilIdle = Annotated[
     bool, typer.Option("--until-idle", help="Exit when no work remains, after waiting for scheduled retries")
 ]
@@ -59,7 +60,7 @@ ParentPipe = Annotated[int | None, typer.Option("--parent-pipe", hidden=True)]
 
 def register(app: typer.Typer) -> None:
     """Add this module's commands to the top-level ``redrive`` command group."""
-    command(app, "up", settings=(*_WORKER, "console"))(up)
+    command(app, "up", settings=(*_WORKER, *_SERVER))(up)
     group = typer.Typer()
     default(group, settings=(*_WORKER, "processes"))(worker)
     command(group, "list")(list_)
@@ -274,7 +275,7 @@ def child_arguments(session: Session, until_idle: bool, linger_s: float | None =
     # -P keeps a module in the working directory from shadowing the redrive package.
     arguments = [sys.executable, "-P", "-m", "redrive", "worker", "--processes", "1"]
     for name, value in session.flags.items():
-        if name == "processes":
+        if name == "processes" or name in _SERVER:
             continue
         if isinstance(value, bool):
             arguments.append(flag_of(name) if value else "--no-" + name.replace("_", "-"))
