@@ -96,18 +96,17 @@ class Tracing:
         links = [trace.Link(caller.get_span_context())] if caller.get_span_context().is_valid else []
         for name, one in made:
             if one.decided is Decided.CREATED:
-                sent = self._begin(
-                    one.delivery_id, f"send {name}", _messaging_attributes("send", one.delivery_id), links, begun_ns
-                )
+                attributes = _messaging_attributes("send", one.delivery_id, name)
+                sent = self._begin(one.delivery_id, f"send {name}", attributes, links, begun_ns)
                 caller.add_link(sent.get_span_context())
 
-    def replayed(self, replays: Iterable[tuple[bytes, int]]) -> None:
-        """Emit a span for each replayed delivery, linked to its original trace."""
+    def replayed(self, replays: Iterable[tuple[bytes, int, str]]) -> None:
+        """Emit a span for each replayed (delivery ID, generation, handler), linked to its original trace."""
         from opentelemetry import trace
 
-        for delivery_id, generation in replays:
+        for delivery_id, generation, handler in replays:
             first = trace.Link(trace.get_current_span(self._within(delivery_id)).get_span_context())
-            attributes = {**_messaging_attributes("send", delivery_id), "redrive.generation": generation}
+            attributes = {**_messaging_attributes("send", delivery_id, handler), "redrive.generation": generation}
             self._begin(replay_id(delivery_id, generation), "replay", attributes, [first])
 
     async def process(self, lease: Lease, work: Awaitable[Outcome | None]) -> Outcome | None:
@@ -115,9 +114,8 @@ class Tracing:
         from opentelemetry import trace
 
         begins = replay_id(lease.delivery_id, lease.generation) if lease.generation else lease.delivery_id
-        attributes = _messaging_attributes("process", lease.delivery_id)
+        attributes = _messaging_attributes("process", lease.delivery_id, lease.handler)
         attributes |= {
-            "messaging.destination.name": lease.handler,
             "redrive.tenant": lease.tenant,
             "redrive.destination": lease.destination,
             "redrive.generation": lease.generation,
@@ -215,11 +213,12 @@ def _span_of(identity: bytes) -> int:
     return int.from_bytes(identity[:8]) or 1
 
 
-def _messaging_attributes(operation: str, delivery_id: bytes) -> dict[str, Any]:
+def _messaging_attributes(operation: str, delivery_id: bytes, destination: str) -> dict[str, Any]:
     return {
         "messaging.system": "redrive",
         "messaging.operation.type": operation,
         "messaging.operation.name": operation,
+        "messaging.destination.name": destination,
         "messaging.message.id": to_text("dlv", delivery_id),
     }
 

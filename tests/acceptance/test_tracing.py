@@ -85,6 +85,7 @@ def test_one_trace_goes_from_the_publish_to_the_receivers_request(
     assert [span.kind for span in (send, process, post)] == [SpanKind.PRODUCER, SpanKind.CONSUMER, SpanKind.CLIENT]
     assert {span.context.trace_id for span in (send, process, post)} == {trace_of(delivery)}
     assert send.parent is None
+    assert [said(span)["messaging.destination.name"] for span in (send, process)] == ["order.paid", "webhook"]
     assert (process.parent.span_id, post.parent.span_id) == (send.context.span_id, process.context.span_id)
     ((_, headers, _),) = far.seen
     assert headers["traceparent"] == f"00-{trace_of(delivery):032x}-{post.context.span_id:016x}-01"
@@ -107,6 +108,7 @@ def test_what_comes_back_has_a_trace_of_its_own_linked_to_the_first(far: Receive
     ok("up", "--until-idle")
     back, process, post = spans()
     assert back.name == "replay"
+    assert said(back)["messaging.destination.name"] == "webhook"
     assert back.parent is None
     assert [link.context.span_id for link in back.links] == [first.context.span_id]
     assert len({span.context.trace_id for span in (back, process, post)} - {first.context.trace_id}) == 1

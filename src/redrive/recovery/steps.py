@@ -116,7 +116,7 @@ def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[tuple[int, int, 
     }
     items: dict[str | None, list[int]] = {}
     generations = []
-    replays: list[tuple[bytes, int]] = []
+    replays: list[tuple[bytes, int, str]] = []
     reopened: dict[tuple[int, int, int], list[int]] = {}
     for letter, seq, doubt in rows:
         dead = standing.get((letter, seq))
@@ -128,7 +128,7 @@ def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[tuple[int, int, 
         attempts, deadline = budget(policy_of(tx, version), now, view.attempts)
         following = generation + 1
         replay = replay_id(delivery_id, following)
-        replays.append((delivery_id, following))
+        replays.append((delivery_id, following, dead.handler))
         generations.append((seq, following, replay, generation, attempts, deadline, version, now, view.number))
         reopened.setdefault((attempts, deadline, int(bool(dead.ambiguous or doubt))), []).append(seq)
     back = items.get(None, [])

@@ -191,7 +191,7 @@ SELECT 1 WHERE ?1 IS NULL
 -- match plan items by seq, because SQLite reuses the highest dead letter numbers after a purge.
 -- $1 dead letters
 SELECT x.dead_letter, x.seq, x.state, x.generation, s.disposition, s.generation, s.ambiguous, d.delivery_id,
-       x.policy_version,
+       x.policy_version, x.handler,
        EXISTS (SELECT 1 FROM {schema}.transition t
                WHERE t.seq = x.seq AND t.kind IN ('evidence_delivered', 'evidence_no_op'))
 FROM {schema}.dead_letter x
@@ -202,7 +202,7 @@ ORDER BY x.seq
 
 -- name: redrive_standing (sqlite)
 SELECT x.dead_letter, x.seq, x.state, x.generation, s.disposition, s.generation, s.ambiguous, d.delivery_id,
-       x.policy_version,
+       x.policy_version, x.handler,
        EXISTS (SELECT 1 FROM transition t WHERE t.seq = x.seq AND t.kind IN ('evidence_delivered', 'evidence_no_op'))
 FROM json_each(?1) j
 CROSS JOIN dead_letter x ON x.dead_letter = j.value

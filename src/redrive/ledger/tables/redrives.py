@@ -200,6 +200,7 @@ class LetterStanding(NamedTuple):
     ambiguous: int
     delivery_id: bytes
     policy_version: int
+    handler: str
     succeeded_late: int
 
 
