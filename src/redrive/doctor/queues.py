@@ -255,7 +255,7 @@ def _celery(row: Row, day_first: bool | None) -> list[Entry]:
         return make.made
     make.add(make.at("sent", "datecreated"), Step.ENQUEUED, error="")
     make.add(make.at("started", "received", "datestarted"), Step.STARTED, attempt, error="")
-    state = row.text("state", "status")
+    state = plain(row.text("state", "status")).upper()
     if state in ("FAILURE", "RETRY"):
         make.add(make.at("failed", "retried", "datedone", "timestamp"), Step.FAILED, attempt)
     elif state == "SUCCESS":

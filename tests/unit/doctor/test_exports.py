@@ -116,3 +116,8 @@ def test_an_unreadable_large_document_is_refused(text: str, problem: str, monkey
     monkeypatch.setattr(large_json, "WINDOWS", (100,))
     with pytest.raises(InvalidInput, match=f"line 2: .*{problem}"):
         Reader().entries(f"\n{text}".encode())
+
+
+def test_celery_states_are_read_in_any_case() -> None:
+    data = (SAMPLES / "dumpdata.json").read_bytes()
+    assert Reader().entries(data.replace(b"FAILURE", b"Failure")) == Reader().entries(data)
