@@ -1,5 +1,6 @@
 # One relay runs permanently, and KEDA starts a burst worker for each ticket. The Secret "shop" holds
 # REDRIVE_LEDGER (a PostgreSQL URL) and REDRIVE_MECHANISM (redis://redis.default:6379/0?queue=shop-tickets).
+# The relay sends tickets only for startable deliveries, so a backlog behind a limit does not add workers.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

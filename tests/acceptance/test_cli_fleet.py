@@ -193,6 +193,7 @@ def test_an_autoscaler_asks_in_one_line(ledger: str) -> None:
         "kept_back": none,
         "leased": 0,
         "expired_leases": 0,
+        "startable": none,
     }
     assert re.fullmatch(r"0 due; 0 running; nothing \D+", ok("status", "--due").out)
     enqueue("a")

@@ -65,6 +65,8 @@ def queries() -> Iterator[tuple[str, str, set[str]]]:
     for name, rule in RULE.findall(rules):
         head, _, told = rule.partition("annotations:")
         yield name, head.partition("expr:")[2].partition("\n        for:")[0], set(SHOWN.findall(told))
+    (scaling,) = re.findall(r"query: (.*)", (ROOT / "examples" / "deploy" / "autoscale.yaml").read_text())
+    yield "autoscale.yaml", scaling, set()
     for name in DASHBOARDS:
         board = json.loads((MONITORING / name).read_text())
         for variable in board["templating"]["list"]:
@@ -105,7 +107,7 @@ def test_every_query_asks_for_what_is_exported(page: Page) -> None:
             wrong += [f"{where}: no label {label}" for label in odd - known]
         may = values(page, names)
         for label, value in matched:
-            if not value.startswith("$"):
+            if label != "job" and not value.startswith("$"):
                 wrong += [f"{where}: {label} is never {one}" for one in value.split("|") if one not in may[label]]
     assert wrong == []
     assert len(asked) > 15

@@ -14,6 +14,7 @@ from redrive.domain.outcome import OutcomeKind
 from redrive.insight import capacity
 from redrive.insight.explanation import Known as Known
 from redrive.insight.explanation import describe
+from redrive.insight.situation import FailingDestination
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import (
     Count,
@@ -115,15 +116,32 @@ def explain_status(view: StatusView, names: Mapping[str, str] | None = None, clo
     return "idle: all deliveries have finished | nothing to do"
 
 
+def explain_failing(failing: Sequence[FailingDestination], view: StatusView, names: Mapping[str, str]) -> str:
+    """Summarize failing destinations, given worst first, as ``cause | next step``."""
+    worst = failing[0]
+    since = "" if worst.since_at is None else f" since {utc(worst.since_at)} ({ago(worst.since_at, view.now_at)})"
+    others = f", and {len(failing) - 1:,} more" if len(failing) > 1 else ""
+    details = f"; {counted(view.dead_letters_open, 'open dead letter')}" if view.dead_letters_open.count else ""
+    step = "redrive dead count"
+    if view.dispositions["waiting"].count:
+        step = _why_destination(worst.destination, names)
+        details += "" if view.workers else "; no worker is running"
+    return f"failing: destination {worst.name}{since}{others}{details} | see why: {step}"
+
+
 def _diagnostic_command(view: GateView, names: Mapping[str, str]) -> str:
     """Return the command that shows why a limit scope is blocked."""
     if view.kind == "credential":
         return "redrive limit list"
     if view.kind != "destination":
         return "redrive why" if view.kind == "all" else f"redrive why --{view.kind} {shlex.quote(view.name)}"
-    name = names.get(view.name, view.name)
+    return _why_destination(view.name, names)
+
+
+def _why_destination(destination: str, names: Mapping[str, str]) -> str:
+    name = names.get(destination, destination)
     alike = sum(other == name for other in names.values()) > 1  # Several tenants use this name.
-    return f"redrive why --destination {shlex.quote(view.name if alike else name)}"
+    return f"redrive why --destination {shlex.quote(destination if alike else name)}"
 
 
 def _wait(count: Count) -> str:

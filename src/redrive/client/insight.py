@@ -14,6 +14,7 @@ from redrive.doctor.history import Budget, Delivery, Opened
 from redrive.doctor.rules import Finding, Rule
 from redrive.domain.values import utc_us
 from redrive.insight.explanation import Explanation
+from redrive.insight.situation import Does, FailingDestination, is_incident
 from redrive.insight.why import Because
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import TimelineEntry
@@ -48,6 +49,14 @@ class RemoteInsight:
         """Describe each scope's block or open circuit breaker. The text is empty if it has neither."""
         told = {(one["kind"], one["name"]): one["text"] for one in self._http.get("/limits/closed")["items"]}
         return [told.get((view.kind, view.name), "") for view in found]
+
+    def failing(self) -> list[FailingDestination]:
+        """List failing destinations with waiting deliveries or dead letters from the last day, worst first."""
+        return [
+            FailingDestination(one["destination"], one["name"], one["since_at"] and _at(one["since_at"]))
+            for one in self._http.get("/overview", lately="24h")["destinations"]
+            if is_incident(one["destination"], Does[one["does"].upper()], one["waits"] + one["dead"])
+        ]
 
     def figures(self, window_us: int = WINDOW_US) -> Figures:
         """Return worker statistics for the last ``window_us`` microseconds (1 minute to 6 hours, in whole minutes)."""

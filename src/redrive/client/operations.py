@@ -130,7 +130,8 @@ class RemoteOperations:
 
     def due(self) -> DueView:
         """Return the amount of due work and the next due time."""
-        return record(DueView, self._http.get("/status/due"))
+        shown = self._http.get("/status/due")
+        return record(DueView, {"startable": shown["due"], **shown})  # Older servers do not report startable.
 
     def retention(self) -> RetentionView:
         """Return the progress of ledger retention."""

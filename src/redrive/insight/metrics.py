@@ -121,6 +121,7 @@ def _live(page: _Page, found: Gauges) -> None:
         "Waiting deliveries that are due, blocked (kept_back) or held; excludes those scheduled for later",
         [({"reason": name}, count) for name, count in reasons.items()],
     )
+    page.gauge("redrive_deliveries_startable", "Due deliveries that limits allow to start now", due.startable.count)
     oldest = (due.oldest_due_us or 0) / 1e6
     page.gauge("redrive_oldest_due_age_seconds", "Wait time of the oldest due delivery that is not blocked", oldest)
     page.gauge(

@@ -164,7 +164,8 @@ class _Snapshot:
         working = self.tx.rows(sql("figures_fleet"), (self.now - LIVE_US, load.WORKERS))
         seen = [row[6] for row in self.tx.rows(sql("workers_seen"), (self.now - LIVE_US, load.WORKERS))]
         everything = next((pause for pause in self.pauses if pause.kind == GateKind.ALL.label), None)
-        due, kept_back, oldest, running, accepted, unserved = self._work()
+        overall = fleet.due(self.tx, self.now) if self.tenant is None else None
+        due, kept_back, oldest, running, accepted, unserved = self._work(overall)
         # Finding a stuck delivery scans unfinished deliveries again, so do it only if one can exist.
         long = due.count > 0 and (kept_back or (oldest or 0) >= LONG_US)
         found = Situation(
@@ -173,6 +174,7 @@ class _Snapshot:
             cause=Cause.FINE,
             due=due,
             oldest_due_us=oldest,
+            startable=None if overall is None else overall.startable,
             running=running,
             workers=len(working),
             slots=sum(slots for _, slots in working),
@@ -212,21 +214,20 @@ class _Snapshot:
         own = pause.name in self.rows if pause.kind == GateKind.DESTINATION.label else False
         return self.tenant is None or own or (pause.kind, pause.name) == (GateKind.TENANT.label, self.tenant)
 
-    def _work(self) -> tuple[Count, bool, int | None, Count, bool, tuple[str, ...]]:
-        """Summarize unfinished work.
+    def _work(self, overall: fleet.DueView | None) -> tuple[Count, bool, int | None, Count, bool, tuple[str, ...]]:
+        """Summarize unfinished work from ``overall``, or the tenant's work if that is None.
 
         Returns the due count, whether any due delivery is blocked, the longest wait, the running count, whether
         anything was ever accepted, and the handlers without a worker.
         """
-        if self.tenant is None:
-            now = fleet.due(self.tx, self.now)
-            every = Count(now.due.count + now.kept_back.count, now.due.more or now.kept_back.more)
+        if overall is not None:
+            every = Count(overall.due.count + overall.kept_back.count, overall.due.more or overall.kept_back.more)
             accepted = self.tx.rows(sql("figures_span"))[0][0] is not None
             return (
                 every,
-                now.kept_back.count > 0,
-                now.oldest_due_us,
-                Count(now.leased),
+                overall.kept_back.count > 0,
+                overall.oldest_due_us,
+                Count(overall.leased),
                 accepted,
                 unserved(self.tx, self.now),
             )

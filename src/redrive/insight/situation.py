@@ -5,6 +5,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from redrive.insight.destination_health import Answers
 from redrive.insight.stuck import Stuck
@@ -28,6 +29,19 @@ class Does(enum.IntEnum):
     def label(self) -> str:
         """The lowercase name shown in all interfaces."""
         return self.name.lower()
+
+
+class FailingDestination(NamedTuple):
+    """A destination whose recent attempts all failed, or whose circuit breaker has tripped."""
+
+    destination: str
+    name: str
+    since_at: int | None
+
+
+def is_incident(destination: str, does: Does, affected: int) -> bool:
+    """Return whether a named destination is failing and has ``affected`` (waiting or recently dead) deliveries."""
+    return bool(destination and affected) and does >= Does.BREAKER
 
 
 class Cause(enum.StrEnum):
@@ -123,6 +137,8 @@ class Situation(Record):
     """Open dead letters older than the time window. Counted only if the window has none."""
     unreleased: bool = False
     """Whether a replay has been started but no worker is running to process it."""
+    startable: Count | None = None
+    """Due deliveries that limits allow to start now. None in the view of one tenant."""
 
     @property
     def worst(self) -> Standing | None:

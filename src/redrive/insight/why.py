@@ -13,12 +13,14 @@ from typing import Final
 from redrive.domain.actor import sees, sees_all
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category
-from redrive.domain.units import MINUTE
+from redrive.domain.units import DAY, MINUTE
 from redrive.domain.values import check_label
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight import capacity, explanation
 from redrive.insight.explanation import Explanation
+from redrive.insight.overview import Overview
 from redrive.insight.reasons import Reason, at, of_delivery, of_gate, parse, planned
+from redrive.insight.situation import FailingDestination, is_incident
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gates
 from redrive.ledger.limits.credentials import refused, sharing
@@ -177,6 +179,14 @@ class Insight:
             return ["; also: ".join(texts) for texts in told]
 
         return self._ledger.read_sync(query) if found else []
+
+    def failing(self) -> list[FailingDestination]:
+        """List failing destinations with waiting deliveries or dead letters from the last day, worst first."""
+        return [
+            FailingDestination(one.destination, one.name, one.since_at)
+            for one in Overview(self._ledger).situation(DAY).standings
+            if is_incident(one.destination, one.does, one.waits + one.total)
+        ]
 
     def figures(self, window_us: int = WINDOW_US) -> Figures:
         """Return statistics for all workers over a recent time window.

@@ -23,7 +23,9 @@ _MAX_SHOWN: Final = 20
 Log = Annotated[
     str | None,
     typer.Option(
-        "--from", help="Log of another queue to analyse, as CSV, JSON or JSON Lines; - for stdin", metavar="FILE"
+        "--from",
+        help="Log of another queue to analyse, as CSV, JSON, JSON Lines or Celery's text output; - for stdin",
+        metavar="FILE",
     ),
 ]
 Whose = Annotated[

@@ -11,7 +11,7 @@ import typer
 from redrive.cli.command import command
 from redrive.cli.commands.redrive_output import sentence
 from redrive.cli.commands.worker import next_due
-from redrive.cli.explain import explain_status, pause_text
+from redrive.cli.explain import explain_failing, explain_status, pause_text
 from redrive.cli.output import ago, counted, plural, utc, when
 from redrive.cli.session import Session
 from redrive.insight import capacity
@@ -26,7 +26,9 @@ Due = Annotated[
 ]
 Fail = Annotated[
     bool,
-    typer.Option("--fail", help="Exit with 5 if deliveries are stopped, held or overloaded, or dead letters are open"),
+    typer.Option(
+        "--fail", help="Exit with 5 if deliveries are stopped, failing, held or overloaded, or dead letters are open"
+    ),
 ]
 _HEALTHY = ("working", "on time", "idle", "empty")
 _ORDER = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
@@ -43,8 +45,9 @@ def status(session: Session, due: Due = False, fail: Fail = False) -> int | None
     The first line names the most serious problem and suggests a next step.
 
     For autoscaling, use --due -o json, which prints one line. Workers are needed while due + expired_leases is above 0,
-    and again at next_due_at. Deliveries blocked by a pause, throttling or a circuit breaker are counted separately in
-    kept_back. With --due, a nonzero exit code means that the query failed.
+    and again at next_due_at. The number of slots that they can use is startable + leased. Deliveries blocked by a
+    pause, throttling or a circuit breaker are counted separately in kept_back. With --due, a nonzero exit code means
+    that the query failed.
 
     Example: redrive status --due -o json
     """
@@ -54,7 +57,10 @@ def status(session: Session, due: Due = False, fail: Fail = False) -> int | None
     view = session.operations.status()
     kept = session.operations.retention()
     closed = session.backend().insight.closed(view.closed, view.now_at)
-    explained = explain_status(view, session.operations.destination_names(), closed)
+    names = session.operations.destination_names()
+    explained = explain_status(view, names, closed)
+    if explained.startswith(_HEALTHY) and (failing := session.backend().insight.failing()):
+        explained = explain_failing(failing, view, names)
     healthy = explained.startswith(_HEALTHY) and not view.dead_letters_open.count
     queues = session.app().queue_status() if session.far is None else []
     troubled = next((queue for queue in queues if queue.problem), None)
@@ -102,7 +108,8 @@ def _due(session: Session, view: DueView) -> None:
     if view.next_due_at is None:
         following = "nothing is scheduled for later"
     kept = f"; {view.kept_back} more paused or throttled" if view.kept_back.count else ""
-    session.out.line(f"{view.due} due{oldest}{kept}; {view.leased:,} running{lost}; {following}")
+    limited = f" ({view.startable} can start)" if view.startable != view.due else ""
+    session.out.line(f"{view.due} due{limited}{oldest}{kept}; {view.leased:,} running{lost}; {following}")
 
 
 def _retention(session: Session, view: StatusView, kept: RetentionView) -> list[tuple[str, Any]]:

@@ -11,6 +11,7 @@ from redrive.domain.identity import route_of
 from redrive.domain.ports import LIVE_US
 from redrive.ledger.records import NONE, Count, Record
 from redrive.ledger.statements import ledger_now, sql, steady
+from redrive.ledger.stats import startable
 from redrive.ledger.stats import throttled as gated_work
 from redrive.ledger.tables import schedules
 from redrive.ledger.tx import Tx
@@ -49,6 +50,8 @@ class DueView(Record):
     """Number of deliveries that workers are currently attempting."""
     expired_leases: int
     """Number of leased deliveries whose lease has expired. A worker must be running to reclaim them."""
+    startable: Count = NONE
+    """Number of deliveries in ``due`` that concurrency and rate limits allow to start now. Scale workers on this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,9 +108,9 @@ class Envelopes(Record):
 def due(tx: Tx, now: int) -> DueView:
     """Count the due deliveries. The cost grows with their number, up to the cap, but not with future deliveries.
 
-    If some scopes are blocked, a few extra statements scan the flows to separate out the blocked deliveries.
+    If some scopes are blocked or limited, extra statements scan the flows to find the deliveries that can start.
     """
-    steady(tx)
+    steady(tx, sort=False)
     now = ledger_now(tx, now)
     count, oldest, following, leased, expired = tx.rows(sql("due"), (now, DUE_CAP + 1, _ROUTES))[0]
     free, back = Count(min(count, DUE_CAP), count > DUE_CAP), NONE
@@ -125,12 +128,13 @@ def due(tx: Tx, now: int) -> DueView:
         kept_back=back,
         leased=leased,
         expired_leases=expired,
+        startable=startable.of_all_handlers(tx, now, free),
     )
 
 
 def due_elsewhere(tx: Tx, now: int, routes: Iterable[Route]) -> Count:
     """Count the due deliveries whose (handler, payload version) pair is not in ``routes``."""
-    steady(tx)
+    steady(tx, sort=False)
     now = ledger_now(tx, now)
     own = {route_of(*route) for route in routes}
     total = 0
@@ -144,7 +148,7 @@ def due_elsewhere(tx: Tx, now: int, routes: Iterable[Route]) -> Count:
 
 def kept_back(tx: Tx, now: int, routes: Iterable[Route]) -> tuple[Count, int | None]:
     """Count the throttled or blocked due deliveries of these handler versions, and return when the first can start."""
-    steady(tx)
+    steady(tx, sort=False)
     now = ledger_now(tx, now)
     closed = gated_work.closed_gates(tx, now)
     if not closed:

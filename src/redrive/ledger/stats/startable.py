@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from redrive.domain.gates import Breaker, Gate, GateKind
 from redrive.domain.identity import route_of
 from redrive.ledger.limits import gates
+from redrive.ledger.records import Count
 from redrive.ledger.statements import ledger_now, sql, steady
 from redrive.ledger.stats.throttled import FLOWS, reopens_at
 from redrive.ledger.tx import Tx
 
 _KINDS: Final = (GateKind.HANDLER, GateKind.DESTINATION, GateKind.TENANT, GateKind.CREDENTIAL)
 """The scopes whose names ``due_flows`` and ``due_aside`` return, in column order."""
+COUNTED_GROUPS: Final = 100
+"""Maximum number of count queries in :func:`of_all_handlers`, one for each combination of limits."""
 
 
 def startable(tx: Tx, now: int, routes: Iterable[tuple[str, int]], cap: int) -> tuple[int, int | None]:
@@ -26,8 +29,32 @@ def startable(tx: Tx, now: int, routes: Iterable[tuple[str, int]], cap: int) -> 
     steady(tx, sort=False)
     now = ledger_now(tx, now)
     own = {route_of(*route) for route in routes}
-    room = {Gate(GateKind.ALL): cap}
-    room |= {view.gate: free for view in gates.every(tx, now) if (free := _room(view, now, cap)) < cap}
+    found, oldest = _count(tx, now, {Gate(GateKind.ALL): cap} | _limited(tx, now, cap), own.__contains__, FLOWS + 1)
+    return found.count, oldest
+
+
+def of_all_handlers(tx: Tx, now: int, due: Count) -> Count:
+    """Return how many of the ``due`` deliveries, which no scope blocks, fit within concurrency and rate limits."""
+    limited = _limited(tx, now, due.count) if due.count else {}
+    if not limited:
+        return due
+    steady(tx, sort=False)
+    found, _ = _count(tx, now, {Gate(GateKind.ALL): due.count} | limited, lambda route: True, COUNTED_GROUPS)
+    return due if found.count == due.count else found
+
+
+def _limited(tx: Tx, now: int, cap: int) -> dict[Gate, int]:
+    """Return the free capacity of each scope that allows fewer than ``cap`` attempts to start."""
+    return {view.gate: free for view in gates.every(tx, now) if (free := _room(view, now, cap)) < cap}
+
+
+def _count(
+    tx: Tx, now: int, room: dict[Gate, int], includes: Callable[[int], bool], queries: int
+) -> tuple[Count, int | None]:
+    """Fill each scope's ``room`` with due deliveries of the included routes. Return their count and oldest due time.
+
+    After ``queries`` count queries, each remaining flow counts as one delivery.
+    """
     admitted: list[tuple[int, int]] = []
 
     def limits(names: list[str | None]) -> tuple[Gate, ...]:
@@ -43,18 +70,24 @@ def startable(tx: Tx, now: int, routes: Iterable[tuple[str, int]], cap: int) -> 
     flows = tx.rows(sql("due_flows"), (now, FLOWS + 1))
     grouped = defaultdict(list)
     for route, lane, share, flow, is_due, *names in flows:
-        if is_due and route in own:
+        if is_due and includes(route):
             grouped[limits(names)].append((route, lane, share, flow))
     for scopes, members in grouped.items():
         if most := min(room[scope] for scope in scopes):
-            admit(scopes, *tx.rows(sql("due_in_line"), (json.dumps(members), now, most))[0])
+            queries -= 1
+            if queries < 0:
+                admit(scopes, len(members), now)
+            else:
+                admit(scopes, *tx.rows(sql("due_in_line"), (json.dumps(members), now, most))[0])
     aside = tx.rows(sql("due_aside"), (now, FLOWS + 1))
     for route, count, due_at, *names in aside:
-        if route in own:
+        if includes(route):
             admit(limits(names), count, due_at)
-    if not admitted and (len(flows) > FLOWS or sum(row[1] for row in aside) > FLOWS):
+    truncated = queries < 0 or len(flows) > FLOWS or sum(row[1] for row in aside) > FLOWS
+    if truncated and not admitted:
         admit((Gate(GateKind.ALL),), 1, 0)
-    return sum(count for count, _ in admitted), min((due_at for _, due_at in admitted), default=None)
+    total = Count(sum(count for count, _ in admitted), truncated)
+    return total, min((due_at for _, due_at in admitted), default=None)
 
 
 def _room(view: gates.GateView, now: int, cap: int) -> int:
