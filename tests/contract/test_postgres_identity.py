@@ -315,6 +315,7 @@ def some_policy(rng: random.Random) -> Policy:
 def test_policies(sql: Sql) -> None:
     rng = random.Random(6)
     policies = [JOBS, WEBHOOKS, *(some_policy(rng) for _ in range(300))]
+    policies = [*policies, Policy(count_throttled=True)]
     found = each(sql, "to_json(@policy_of(v::json, 'policy'))", [policy.spec() for policy in policies])
     assert found == [
         {"spec": p.spec(), "version": p.version, "max_attempts": p.max_attempts, "max_age": p.max_age} for p in policies

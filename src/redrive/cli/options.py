@@ -67,6 +67,12 @@ OPTIONS: Final[Mapping[str, Any]] = {
     "floor": _one("--floor", _RETRY, "Minimum retry delay (default: 1s for webhooks, 0s for jobs)", "TIME"),
     "jitter": _option(Jitter, "--jitter", _RETRY, "How retry delays are randomized (default: equal)"),
     "retry_after_cap": _one("--retry-after-cap", _RETRY, "Maximum Retry-After delay to honour (default: 1d)", "TIME"),
+    "count_throttled": _option(
+        bool,
+        "--count-throttled/--no-count-throttled",
+        _RETRY,
+        "Count responses of 429, or 503 with Retry-After, against --max-attempts (default: off)",
+    ),
     "on_unknown": _option(
         OnUnknown,
         "--unknown",
@@ -158,6 +164,7 @@ _POLICY: Final = (
     "factor",
     "jitter",
     "on_unknown",
+    "count_throttled",
 )
 POLICY: Final = {name: OPTIONS[name] for name in _POLICY}
 _TIMEOUTS: Final = ("dns", "connect", "tls", "first_byte", "total")

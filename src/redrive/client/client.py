@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import json
 import secrets
 import time
 from collections.abc import Iterable, Mapping
@@ -250,7 +251,7 @@ def _event(one: Event) -> dict[str, Any]:
 def _job(one: JobSpec) -> dict[str, Any]:
     policy = None
     if one.policy is not None:
-        policy = {name: getattr(one.policy, name) for name in Policy.__slots__}
+        policy = json.loads(one.policy.spec())
         policy |= {name: f"{policy[name]}us" for name in _TIMES}
     when = {"delay": None if one.delay is None else f"{duration_us(one.delay, 'delay')}us", "at": _instant(one.at)}
     rest = {"handler": one.handler, "key": _key(one.key), "destination": one.destination, "priority": one.priority}

@@ -67,7 +67,7 @@ def decide(delivery: Standing, outcome: Outcome, policy: Policy, now: int, u: fl
 
     - No retry is scheduled in the past, beyond the attempt or age limit, or after a permanent failure.
     - An attempt that never started does not count, except for every 20th consecutive local fault.
-    - A throttled attempt is recorded but does not count.
+    - A throttled attempt is recorded but does not count, unless the policy has ``count_throttled``.
     - A pending cancellation overrides every outcome except success.
     """
     if delivery.disposition is not Disposition.LEASED:
@@ -108,7 +108,8 @@ def _deferred(delivery: Standing, outcome: Outcome, min_delay_us: int) -> Decisi
 def _charged(delivery: Standing, outcome: Outcome, policy: Policy, u: float) -> Decision:
     """Schedule a retry if the outcome and retry budget allow it, otherwise dead-letter the delivery."""
     # A handler that raises Retry has used its attempt, and may rely on the attempt number increasing.
-    told_to_wait = Flag.TOLD_TO_WAIT in outcome.flags or (blocks(outcome) and not outcome.block_destination)
+    throttled = blocks(outcome) and not outcome.block_destination
+    told_to_wait = Flag.TOLD_TO_WAIT in outcome.flags or (throttled and not policy.count_throttled)
     flags = outcome.flags | (Flag.TOLD_TO_WAIT if told_to_wait else Flag.NONE)
     used = delivery.attempt - 1 if told_to_wait else delivery.attempt
     unknown = outcome.kind is OutcomeKind.UNKNOWN

@@ -36,6 +36,21 @@ class Verdict(enum.StrEnum):
     """The delivery took effect, so a replay would duplicate it."""
 
 
+class Ambiguity(enum.StrEnum):
+    """The reason that a delivery may have taken effect, from most to least serious. The values are public."""
+
+    NO_RESPONSE = "no_response"
+    """The result was lost, as after a timeout, a gateway error or a worker crash. The work may well have succeeded."""
+    IMPORTED = "imported"
+    """The message failed in another system, whose attempts are unknown."""
+    EXCEPTION = "exception"
+    """The handler raised an exception, possibly after a side effect."""
+    ERROR_RESPONSE = "error_response"
+    """The receiver reported a failure, such as HTTP 500, possibly after a side effect."""
+    IDEMPOTENT = "idempotent"
+    """The handler is declared idempotent, so a duplicate is harmless."""
+
+
 class Tried(NamedTuple):
     """The recorded result of one attempt."""
 
@@ -45,6 +60,8 @@ class Tried(NamedTuple):
     category: str
     flags: int = 0
     status: int | None = None
+    idempotent: bool = False
+    """Whether the handler was declared idempotent for this attempt, and still is."""
 
 
 class Effect(NamedTuple):
@@ -77,6 +94,27 @@ def leaves_open(attempt: Tried) -> bool:
         or attempt.status in UNSURE_STATUSES
         or bool(attempt.flags & TELLING)
     )
+
+
+def ambiguity_of(attempts: Iterable[Tried], *, imported: bool = False) -> Ambiguity | None:
+    """Return the most serious reason that any of a delivery's attempts may have taken effect, or None."""
+    reasons = set[Ambiguity]()
+    for attempt in attempts:
+        if attempt.flags & Flag.RULED_OUT:
+            reasons.clear()
+        if leaves_open(attempt):
+            reasons.add(_reason(attempt))
+    if imported:
+        reasons.add(Ambiguity.IMPORTED)
+    return next((reason for reason in Ambiguity if reason in reasons), None)
+
+
+def _reason(attempt: Tried) -> Ambiguity:
+    if attempt.idempotent:
+        return Ambiguity.IDEMPOTENT
+    if attempt.outcome == OutcomeKind.UNKNOWN or attempt.status in GATEWAY_STATUSES or attempt.flags & TELLING:
+        return Ambiguity.NO_RESPONSE
+    return Ambiguity.EXCEPTION if attempt.status is None else Ambiguity.ERROR_RESPONSE
 
 
 def judge(attempts: Iterable[Tried], *, reported: bool = False, imported: bool = False) -> Effect:

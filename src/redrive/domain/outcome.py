@@ -170,7 +170,11 @@ class Outcome:
     block_destination: bool = False
     """Whether ``retry_after_us`` applies to all deliveries to the destination."""
     error: str | None = None
-    """The class of the exception that ended the attempt, never its message."""
+    """The class of the exception that ended the attempt."""
+    location: str | None = None
+    """Where the application raised the exception, such as ``shop/billing.py:42 in charge``."""
+    message: str | None = None
+    """The exception's redacted message, if the handler has opted in."""
 
 
 DELIVERED = Outcome(OutcomeKind.DELIVERED, Category.OK)

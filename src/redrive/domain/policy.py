@@ -64,7 +64,7 @@ class Policy:
 
     Args:
         max_attempts: Maximum attempts including the first, from 1 to 1,000. Responses of 429, or 503 with Retry-After,
-            do not count and are limited only by ``max_age``.
+            count only with ``count_throttled``. Otherwise only ``max_age`` limits them.
         max_age: Time limit, measured from enqueuing or, for a delayed job, from its due time. Defaults to 2 days.
         base: Delay after the first attempt, before jitter. Defaults to 1 second.
         factor: Multiplier for each further delay, from 1 to 1,000.
@@ -73,6 +73,7 @@ class Policy:
         jitter: ``equal``, ``full`` or ``none``. See :class:`Jitter`.
         retry_after_cap: Longest Retry-After to honour, which may exceed ``cap``. Defaults to 1 day.
         on_unknown: ``retry``, ``hold`` or ``confirm``. See :class:`OnUnknown`.
+        count_throttled: Count throttled requests against ``max_attempts``, which makes it a hard cap on requests.
 
     Raises:
         ConfigError: A value is invalid or conflicts with another.
@@ -87,6 +88,7 @@ class Policy:
     jitter: Jitter
     retry_after_cap: int
     on_unknown: OnUnknown
+    count_throttled: bool
 
     def __init__(
         self,
@@ -99,6 +101,7 @@ class Policy:
         jitter: Jitter | str = Jitter.EQUAL,
         retry_after_cap: int | timedelta | str = DAY,
         on_unknown: OnUnknown | str = OnUnknown.RETRY,
+        count_throttled: bool = False,
     ) -> None:
         put = object.__setattr__  # the dataclass is frozen
         put(self, "max_attempts", max_attempts)
@@ -110,12 +113,15 @@ class Policy:
         put(self, "jitter", jitter)
         put(self, "retry_after_cap", _time(retry_after_cap, "retry_after_cap"))
         put(self, "on_unknown", on_unknown)
+        put(self, "count_throttled", count_throttled)
         self._check()
 
     def _check(self) -> None:
         if isinstance(self.max_attempts, bool) or not isinstance(self.max_attempts, int):
             kind = type(self.max_attempts).__name__
             raise ConfigError(f"policy max_attempts must be an integer, not {kind}", param="max_attempts")
+        if not isinstance(self.count_throttled, bool):
+            raise ConfigError("policy count_throttled must be true or false", param="count_throttled")
         for name, words in (("jitter", Jitter), ("on_unknown", OnUnknown)):
             try:
                 object.__setattr__(self, name, words(getattr(self, name)))
@@ -182,7 +188,10 @@ class Policy:
 
     def spec(self) -> str:
         """Return the policy as canonical JSON, which the ledger stores and :attr:`version` hashes."""
-        return json.dumps(asdict(self), sort_keys=True, separators=(",", ":"))
+        values = asdict(self)
+        if not self.count_throttled:
+            del values["count_throttled"]  # keeps existing versions unchanged and readable by older releases
+        return json.dumps(values, sort_keys=True, separators=(",", ":"))
 
     @property
     def version(self) -> int:

@@ -83,11 +83,12 @@ class Reaped:
 
 
 class Grant(NamedTuple):
-    """The retry policy and envelope version for a handler's new jobs."""
+    """The retry policy and envelope version for a handler's new jobs, and whether the handler is idempotent."""
 
     handler: str
     envelope_version: int
     policy: Policy
+    idempotent: bool = False
 
 
 class Extended(NamedTuple):
@@ -163,7 +164,7 @@ class WorkLedger(Protocol):
     ) -> int:
         """Register a worker and return its ID.
 
-        ``grants`` are stored by ledgers that support enqueuing from SQL. ``slots`` is the worker's concurrency, or 0 if
+        ``grants`` describe the handlers to other processes. ``slots`` is the worker's concurrency, or 0 if
         unspecified. ``app_version`` is the application's version.
         """
         ...

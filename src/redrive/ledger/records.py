@@ -96,6 +96,10 @@ class DeliveryView(Record):
     """Name of the exception class that caused :attr:`last_category`, if any."""
     last_status: int | None = None
     """HTTP status that caused :attr:`last_category`, if any."""
+    last_location: str | None = None
+    """Where the application raised the last exception, such as ``shop/billing.py:42 in charge``."""
+    ambiguity: str | None = None
+    """If ``ambiguous``, why: ``no_response``, ``error_response``, ``exception``, ``imported`` or ``idempotent``."""
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
@@ -166,12 +170,16 @@ class AttemptView(Record):
     """Excerpt of the response body, if an operator has enabled excerpts."""
     error: str | None = None
     """Name of the exception class that ended the attempt, such as ``KeyError`` or ``stripe.CardError``."""
+    location: str | None = None
+    """Where the application raised the exception, such as ``shop/billing.py:42 in charge``."""
+    message: str | None = None
+    """The exception's redacted message, if the handler sets ``store_error_message``."""
 
     @classmethod
     def from_row(cls, delivery: bytes, row: Sequence[Any]) -> Self:
         """Build the record from a row of the ``attempts`` statement."""
         (number, generation, fence, worker, started_at, ended_at, duration, outcome, category, *rest) = row
-        status, retry_after, next_at, deferrals, flags, said = rest
+        status, retry_after, next_at, deferrals, flags, said, location, message = rest
         return cls(
             id=to_text("att", attempt_id(delivery, fence)),
             number=number,
@@ -190,6 +198,8 @@ class AttemptView(Record):
             flags=flag_words(flags),
             excerpt=None if status is None else said,
             error=said if status is None else None,  # without a response, the excerpt column holds the exception class
+            location=location,
+            message=message,
         )
 
 
@@ -224,6 +234,10 @@ class DeadLetterView(Record):
     first_queued_at: int = 0
     envelope_version: int = 1
     """Version of the delivery's payload format."""
+    last_location: str | None = None
+    """Where the application raised the last exception, such as ``shop/billing.py:42 in charge``."""
+    ambiguity: str | None = None
+    """If ``ambiguous``, why: ``no_response``, ``error_response``, ``exception``, ``imported`` or ``idempotent``."""
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:

@@ -8,7 +8,6 @@ import secrets
 from functools import partial
 from typing import TYPE_CHECKING
 
-from redrive.domain.ports import Grant
 from redrive.errors import ConfigError, LedgerVersion, RedriveError
 from redrive.ledger.migrate import check_running
 from redrive.process.threads import to_daemon_thread
@@ -63,7 +62,7 @@ async def relay(app: Application, stop: asyncio.Event) -> None:
     try:
         await prepare_ledger(app, stop)
         # Schedules belong to a worker row. This one has no routes or slots, so it never counts as capacity.
-        grants = [Grant(job.name, job.write_version, job.policy) for job in app.job_handlers.values()]
+        grants = [job.grant for job in app.job_handlers.values()]
         name, version = f"wrk_{secrets.token_hex(8)}_relay", app.worker_settings.app_version
         number = await registered(partial(app.ledger.register_worker, name, (), grants, 0, version), stop, app.random)
         if number is not None:

@@ -96,6 +96,8 @@ class HandlerRegistry(Producer):
         outcomes: dict[type[BaseException], Retry | Permanent | NoOp | Unknown] | None = None,
         decoders: dict[int, Decoder] | None = None,
         envelope_version: int = CURRENT,
+        idempotent: bool = False,
+        store_error_message: bool = False,
     ) -> Callable[[F], F]:
         """Register a sync or async function ``(context, payload)`` as a job handler.
 
@@ -115,6 +117,10 @@ class HandlerRegistry(Producer):
                 most specific type wins.
             decoders: Payload decoders, keyed by the envelope version that each one reads.
             envelope_version: The payload format version for new jobs. Defaults to 1.
+            idempotent: Declare that running a job twice is harmless, so that its dead letters can be replayed without a
+                duplicate warning. Attempts made before the declaration was deployed are not covered.
+            store_error_message: Store the first 500 characters of each exception's message. Off by default, because
+                messages can contain personal data and redaction is best effort.
 
         Returns:
             A decorator that registers the function and returns it unchanged.
@@ -131,6 +137,9 @@ class HandlerRegistry(Producer):
             raise ConfigError('unknown="confirm" needs a confirm function', param="confirm")
         if confirm is not None:
             check_function(confirm, "confirm")
+        for option, value in (("idempotent", idempotent), ("store_error_message", store_error_message)):
+            if not isinstance(value, bool):
+                raise ConfigError(f"{option} must be True or False, not {type(value).__name__}", param=option)
         mapped = check_outcomes(outcomes or {})
         limit = None if timeout is None else duration_us(timeout, "timeout") / 1e6
         if limit == 0:
@@ -160,6 +169,8 @@ class HandlerRegistry(Producer):
                 close_in_async=effects.close_in_async,
                 was_closed=effects.was_closed,
                 stopped=effects.stopped,
+                idempotent=idempotent,
+                store_error_message=store_error_message,
             )
             return function
 

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from redrive.bridge.outbox import open_outboxes
 from redrive.domain.handlers import has_registered_destinations
-from redrive.domain.ports import Claimed, Grant, Mechanism
+from redrive.domain.ports import Claimed, Mechanism
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, LedgerBusy
 from redrive.ledger.maintenance.election import take_turn
@@ -236,7 +236,7 @@ async def work(
             dormant=lambda: tickets is not None and tickets.is_dormant(),
             sync_extend=ledger.extend_sync,
             sync_check=lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),
-            grants=[Grant(job.name, job.write_version, job.policy) for job in app.job_handlers.values()],
+            grants=[job.grant for job in app.job_handlers.values()],
             solo=solo is not None,
             on_solo=on_solo if children is None else children.wanted,
             held_s=max((job.timeout_s or UNBOUNDED_S for job in app.job_handlers.values()), default=0.0),

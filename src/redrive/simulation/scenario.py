@@ -326,6 +326,7 @@ def _policy(table: Table) -> Policy:
         factor=table.values.get("factor", preset.factor),
         jitter=table.choice("jitter", preset.jitter, list(Jitter)),
         on_unknown=table.choice("on_unknown", preset.on_unknown, list(OnUnknown)),
+        count_throttled=table.values.get("count_throttled", preset.count_throttled),
         **durations,
     )
     return policy

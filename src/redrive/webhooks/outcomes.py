@@ -43,6 +43,7 @@ from dataclasses import dataclass, field
 
 from redrive.domain.effect import GATEWAY_STATUSES
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
+from redrive.domain.redaction import redact
 from redrive.domain.retry_after import parse_retry_after
 from redrive.errors import InvalidInput
 from redrive.webhooks.observation import NO_SLOT, Failure, Fault, Observation, Phase, Response
@@ -296,37 +297,6 @@ def _kind(text: str, param: str) -> OutcomeKind:
         raise InvalidInput("the outcome must be delivered, retryable, permanent or unknown", param=param) from None
 
 
-# --- excerpts ---------------------------------------------------------------------------------------
-
-_CONTROLS = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]+")
-_SECRETS = (
-    re.compile(r"\b(bearer|basic)\s+[^\s\"',;]+", re.IGNORECASE),
-    re.compile(
-        r"((?:token|secret|passw[a-z]{0,4}|passphrase|api[_-]?key|access[_-]?key|authorization|signature|cookie"
-        r"|session|credentials?|jwt|pin|otp)[A-Za-z0-9_-]{0,40}[\"']?\s{0,4}[:=]\s{0,4})(?:\"[^\"]*+\"?|'[^']*+'?|[^\s,;&}\]]+)",
-        re.IGNORECASE,
-    ),
-    re.compile(r"()whs(?:ec|k)_[A-Za-z0-9+/=]*"),
-    re.compile(r"()[^\s@\"'<>:,;]{1,64}@[A-Za-z0-9.-]{1,255}"),
-    re.compile(r"()[A-Za-z0-9+/_=-]{24,}(?:\.[A-Za-z0-9+/_=-]+)*"),
-    re.compile(r"()[0-9](?:[ -]?[0-9]){8,}"),
-)
-
-
 def excerpt(body: bytes, cap: int) -> str | None:
-    """Return up to ``cap`` redacted characters from the start of a response body, or None if it is empty.
-
-    Control characters become spaces. Credentials, email addresses, long opaque strings and long numbers become ``***``.
-    Redaction is best effort, so excerpts are off by default.
-    """
-    cap = min(cap, MAX_EXCERPT)
-    # Redact before truncating to `cap`, so that a secret that spans the cut is still recognized.
-    limit = 4 * cap + 1024
-    text = _CONTROLS.sub(" ", body[:limit].decode("utf-8", "replace"))
-    for pattern in _SECRETS:
-        text = pattern.sub(r"\1***", text)
-    if len(body) > limit:
-        # Drop any partial secret left by the first cut. Redaction may have moved it within the cap.
-        text = text[:-64]
-    text = text.strip()[:cap]
-    return text or None
+    """Return up to ``cap`` redacted characters from the start of a response body, or None if it is empty."""
+    return redact(body, min(cap, MAX_EXCERPT))

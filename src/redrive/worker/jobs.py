@@ -20,6 +20,7 @@ from redrive.domain.identity import to_text
 from redrive.domain.outcome import (
     DELIVERED,
     OWN_FAULT,
+    SUCCESS,
     THROTTLED,
     Category,
     Outcome,
@@ -27,13 +28,14 @@ from redrive.domain.outcome import (
     ruled_out,
 )
 from redrive.domain.policy import OnUnknown, Policy
-from redrive.domain.ports import LeaseGuard
+from redrive.domain.ports import Grant, LeaseGuard
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
 from redrive.worker import children
 from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context
 from redrive.worker.context import LeaseLost as LeaseLost  # re-exported for compatibility with 0.3.0
 from redrive.worker.django import drop_broken_connections, fresh_connections
+from redrive.worker.error_details import location_of, message_of, package_of
 from redrive.worker.outcomes import (
     RAISED,
     SIGNALS,
@@ -71,6 +73,8 @@ class HandlerOptions(TypedDict, total=False):
     outcomes: dict[type[BaseException], Retry | Permanent | NoOp | Unknown] | None
     decoders: dict[int, Decoder] | None
     envelope_version: int
+    idempotent: bool
+    store_error_message: bool
 
 
 class JobHandler:
@@ -96,6 +100,8 @@ class JobHandler:
         close_in_async: CloseInAsync,
         was_closed: WasClosed,
         stopped: Stopped,
+        idempotent: bool = False,
+        store_error_message: bool = False,
     ) -> None:
         self.name = name
         self.function = function
@@ -104,6 +110,9 @@ class JobHandler:
         self.decoders = decoders
         self.write_version = write_version
         self.confirm = confirm
+        self.idempotent = idempotent
+        self._store_error_message = store_error_message
+        self._package = package_of(function)
         self._outcomes = outcomes
         self._threads = threads
         self._close_in = close_in
@@ -117,6 +126,11 @@ class JobHandler:
     @property
     def envelope_versions(self) -> frozenset[int]:
         return self.decoders.versions
+
+    @property
+    def grant(self) -> Grant:
+        """The settings that a worker stores in the ledger when it starts."""
+        return Grant(self.name, self.write_version, self.policy, self.idempotent)
 
     async def execute(self, lease: Lease, guard: LeaseGuard) -> Outcome | None:
         try:
@@ -266,8 +280,16 @@ class JobHandler:
                 self._tell(logging.WARNING, context, "raised", exc)
         elif isinstance(exc, Permanent) and exc.reason:
             self._tell(logging.WARNING, context, f"gave up: {exc.reason}")
-        outcome = outcome_of(signal)
-        return outcome if type(exc) in SIGNALS else replace(outcome, error=error_name(exc))
+        return self._with_details(outcome_of(signal), exc)
+
+    def _with_details(self, outcome: Outcome, exc: BaseException) -> Outcome:
+        """Add the exception's class and, for a failure, its location and optional message."""
+        error = None if type(exc) in SIGNALS else error_name(exc)
+        if outcome.kind in SUCCESS:
+            return outcome if error is None else replace(outcome, error=error)
+        has_message = exc.reason if isinstance(exc, Permanent) else not isinstance(exc, Retry)
+        message = message_of(exc) if self._store_error_message and has_message else None
+        return replace(outcome, error=error, location=location_of(exc, self._package), message=message)
 
     def _tell(self, level: int, context: Context, what: str, exc: BaseException | None = None) -> None:
         _log.log(level, "%s: handler %s %s", context.delivery_id, self.name, what, exc_info=exc)

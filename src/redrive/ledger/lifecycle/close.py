@@ -82,6 +82,8 @@ def _attempt_row(c: Closing, now: int, worker: int | None, next_at: int | None, 
         c.deferrals,
         int(flags),
         o.excerpt if o.error is None else o.error,  # an attempt that raised has no response
+        o.location,
+        o.message,
     )
 
 

@@ -33,7 +33,7 @@ from redrive.ledger.postgres.polling import Looks
 from redrive.ledger.postgres.transact import KEPT, Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import policies
+from redrive.ledger.tables import idempotent_handlers, policies
 from redrive.ledger.tx import Operation, Tx
 from redrive.process import fork
 from redrive.process.threads import DaemonExecutor
@@ -207,6 +207,7 @@ class PostgresLedger:
                     (grant.handler, grant.envelope_version, policy.version, policy.max_attempts, policy.max_age, now),
                 )
             number: int = tx.rows(sql("worker_insert"), (*row, now, slots, app_version))[0][0]
+            idempotent_handlers.declare(tx, number, grants)
             return number
 
         return await self.transact(operation, "worker")

@@ -51,30 +51,30 @@ FROM {schema}.delivery d WHERE d.seq = $1::bigint
 -- A delivery's completed attempts, with columns in AttemptView.from_row order. $1 seq
 SELECT a.number, a.generation, a.fence, (SELECT w.name FROM {schema}.worker w WHERE w.worker = a.worker),
        a.started_at, a.ended_at, a.duration, a.outcome, a.category, a.status, a.retry_after, a.next_at, a.deferrals,
-       a.flags, a.excerpt
+       a.flags, a.excerpt, a.location, a.message
 FROM {schema}.attempt a
 WHERE a.seq = $1::bigint
 ORDER BY a.fence
 
 -- name: attempts (sqlite)
 SELECT a.number, a.generation, a.fence, w.name, a.started_at, a.ended_at, a.duration, a.outcome, a.category, a.status,
-       a.retry_after, a.next_at, a.deferrals, a.flags, a.excerpt
+       a.retry_after, a.next_at, a.deferrals, a.flags, a.excerpt, a.location, a.message
 FROM attempt a LEFT JOIN worker w ON w.worker = a.worker
 WHERE a.seq = ?1
 ORDER BY a.fence
 
 -- name: tried (postgres)
--- The attempts of several deliveries: seq, the fields of domain.effect.Tried, and the exception class.
+-- The attempts of several deliveries: seq, the fields of domain.effect.Tried, exception class, location and worker.
 -- $1 JSON array of seqs
 SELECT a.seq, a.generation, a.number, a.outcome, a.category, a.flags, a.status,
-       CASE WHEN a.status IS NULL THEN a.excerpt END
+       CASE WHEN a.status IS NULL THEN a.excerpt END, a.location, a.worker
 FROM json_array_elements_text($1::text::json) AS j (seq)
 CROSS JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = j.seq::bigint OFFSET 0) AS a
 ORDER BY a.seq, a.fence
 
 -- name: tried (sqlite)
 SELECT a.seq, a.generation, a.number, a.outcome, a.category, a.flags, a.status,
-       CASE WHEN a.status IS NULL THEN a.excerpt END
+       CASE WHEN a.status IS NULL THEN a.excerpt END, a.location, a.worker
 FROM json_each(?1) j CROSS JOIN attempt a ON a.seq = j.value
 ORDER BY a.seq, a.fence
 

@@ -37,7 +37,7 @@ from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.structure import damage
 from redrive.ledger.sqlite.tx import RawTx, Tx
 from redrive.ledger.sqlite.writer import Operation, Writer
-from redrive.ledger.tables import policies
+from redrive.ledger.tables import idempotent_handlers, policies
 from redrive.ledger.tx import Operation as AnyOperation
 from redrive.ledger.tx import Tx as AnyTx
 from redrive.process import fork
@@ -225,6 +225,7 @@ class SqliteLedger:
 
         def operation(tx: RawTx, now: int) -> int:
             number: int = tx.rows(sql("worker_insert"), (*row, now, slots, app_version))[0][0]
+            idempotent_handlers.declare(tx, number, grants)
             return number
 
         return await self.writer.run(operation, "worker")

@@ -96,7 +96,7 @@ def tried(tx: Tx, chosen: Sequence[Flows], holds: Hold | None = Hold.OPERATOR) -
 
 def in_doubt(tx: Tx, seqs: Sequence[int]) -> list[int]:
     """Return the seqs of the given deliveries whose outcome is ambiguous."""
-    return [seq for seq, (_, verdict) in verdicts(tx, seqs).items() if verdict is Verdict.IN_DOUBT]
+    return [seq for seq, (_, verdict, _) in verdicts(tx, seqs).items() if verdict is Verdict.IN_DOUBT]
 
 
 def behind(tx: Tx, gate: Gate) -> Count | None:

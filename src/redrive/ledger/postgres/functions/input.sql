@@ -165,7 +165,8 @@ CREATE OR REPLACE FUNCTION {schema}.policy_of(given json, param text, OUT spec t
                                               OUT max_attempts integer, OUT max_age bigint) LANGUAGE plpgsql AS $$
 DECLARE
   values_of jsonb := '{"base": 1000000, "cap": 10800000000, "factor": 2.0, "floor": 0, "jitter": "equal",
-    "max_age": 172800000000, "max_attempts": 24, "on_unknown": "retry", "retry_after_cap": 86400000000}';
+    "max_age": 172800000000, "max_attempts": 24, "on_unknown": "retry", "retry_after_cap": 86400000000,
+    "count_throttled": false}';
   name      text;
 BEGIN
   IF json_typeof(given) <> 'object' THEN
@@ -195,6 +196,11 @@ BEGIN
     PERFORM {schema}.bad_input(param || ': jitter must be full, equal or none');
   ELSIF coalesce(values_of ->> 'on_unknown', '') NOT IN ('retry', 'hold', 'confirm') THEN
     PERFORM {schema}.bad_input(param || ': on_unknown must be retry, hold or confirm');
+  ELSIF jsonb_typeof(values_of -> 'count_throttled') <> 'boolean' THEN
+    PERFORM {schema}.bad_input(param || ': count_throttled must be true or false');
+  END IF;
+  IF values_of -> 'count_throttled' = 'false' THEN
+    values_of := values_of - 'count_throttled';
   END IF;
   values_of := values_of - 'factor';
   spec := (SELECT '{' || string_agg('"' || f.key || '":' || f.value, ',' ORDER BY f.key COLLATE "C") || '}'

@@ -1,0 +1,27 @@
+"""The handlers that workers have declared idempotent.
+
+A declaration covers only attempts by the workers that made it. Earlier code may have charged a card without an
+idempotency key, and no later version of the handler can make that charge safe to repeat.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from redrive.domain.ports import Grant
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+
+
+def first_workers(tx: Tx) -> dict[str, int]:
+    """Map each idempotent handler to the number of the first worker whose attempts are safe to repeat."""
+    return {row[0]: row[1] for row in tx.rows(sql("idempotent_handlers"))}
+
+
+def declare(tx: Tx, worker: int, grants: Iterable[Grant]) -> None:
+    """Store a new worker's declarations, and withdraw those that it no longer makes for its handlers."""
+    for grant in sorted(grants):
+        if grant.idempotent:
+            tx.run(sql("idempotent_handler_add"), (grant.handler, worker))
+        else:
+            tx.run(sql("idempotent_handler_remove"), (grant.handler,))

@@ -1,0 +1,66 @@
+"""The location and message that the ledger stores for a handler's exception."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import os
+import traceback
+from collections.abc import Callable
+from pathlib import PurePath
+from typing import Any, Final
+
+from redrive.domain.redaction import redact
+
+MAX_MESSAGE: Final = 500
+MAX_LOCATION: Final = 200
+_STANDARD_LIBRARY: Final = PurePath(os.__file__).parent
+_INSTALLED: Final = frozenset({"site-packages", "dist-packages"})
+
+
+def package_of(function: Callable[..., Any]) -> str:
+    """Return the top-level package that defines a handler, looking through decorators and partials."""
+    function = inspect.unwrap(function)
+    if isinstance(function, functools.partial):
+        return package_of(function.func)
+    return str(getattr(function, "__module__", "")).partition(".")[0]
+
+
+def location_of(exc: BaseException, package: str) -> str | None:
+    """Return the innermost application frame of a traceback, such as ``shop/billing.py:42 in charge``.
+
+    Application code is the handler's ``package`` and any code outside the standard library and installed packages.
+    For an exception group, the first member is used. No source file is read.
+    """
+    if isinstance(exc, BaseExceptionGroup) and (inner := location_of(exc.exceptions[0], package)):
+        return inner
+    for frame, line in reversed(list(traceback.walk_tb(exc.__traceback__))):
+        # Unlike __name__, __package__ is the same whether a module is imported or run with python -m.
+        parent = str(frame.f_globals.get("__package__") or "")
+        if path := _application_path(frame.f_code.co_filename, parent, package):
+            text = f"{path}:{line} in {frame.f_code.co_qualname.rpartition('<locals>.')[2]}"
+            return text.encode(errors="replace").decode()[-MAX_LOCATION:]
+    return None
+
+
+@functools.lru_cache(maxsize=1024)
+def _application_path(filename: str, parent: str, package: str) -> str | None:
+    """Return a file's path from its import root, which is the same on every host, or None for library code."""
+    file = PurePath(filename)
+    top = parent.partition(".")[0] or file.stem
+    is_generated = filename.startswith("<")
+    is_library = file.is_relative_to(_STANDARD_LIBRARY) or not _INSTALLED.isdisjoint(file.parts)
+    if top == "redrive" or is_generated or (is_library and top != package):
+        return None
+    return PurePath(*parent.split("."), file.name).as_posix()
+
+
+def message_of(exc: BaseException) -> str | None:
+    """Return the redacted start of an exception's message, or None if it has none."""
+    if isinstance(exc, BaseExceptionGroup):
+        return message_of(exc.exceptions[0])
+    try:
+        text = str(exc)
+    except Exception:  # a broken __str__ must not change the attempt's outcome
+        return None
+    return redact(text.encode(errors="replace"), MAX_MESSAGE)
