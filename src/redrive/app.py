@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from redrive.operations.history import History
     from redrive.operations.limits import Limits
     from redrive.operations.operator_api import Operations
+    from redrive.recovery.bulk import Bulk
     from redrive.recovery.dead_letters import Letters
     from redrive.recovery.plans import Plans
     from redrive.recovery.releases import Releases
@@ -232,6 +233,13 @@ class Redrive(QueueRegistry):
         from redrive.auth.tokens import Tokens
 
         return Tokens(self.ledger)
+
+    @property
+    def bulk(self) -> Bulk:
+        """API to retry or cancel many unfinished deliveries at once."""
+        from redrive.recovery.bulk import Bulk
+
+        return Bulk(self.ledger, self.recovery)
 
     @property
     def plans(self) -> Plans:

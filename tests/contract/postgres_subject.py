@@ -133,10 +133,10 @@ class PostgresSubject(PostgresLedger):
         changes = ", ".join(f"{name} = ${n}" for n, name in enumerate(columns, 2))
 
         def operation(tx: Tx, now: int) -> None:
-            tx.run("ALTER TABLE {schema}.delivery_state DISABLE TRIGGER delivery_state_legal")
+            tx.run("ALTER TABLE {schema}.delivery_state DISABLE TRIGGER USER")
             text = f"UPDATE {{schema}}.delivery_state SET {changes} WHERE seq = $1"
             assert tx.run(text, (seq, *columns.values())) == 1
-            tx.run("ALTER TABLE {schema}.delivery_state ENABLE TRIGGER delivery_state_legal")
+            tx.run("ALTER TABLE {schema}.delivery_state ENABLE TRIGGER USER")
 
         await self.transact(operation)
 

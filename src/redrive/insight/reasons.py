@@ -233,6 +233,8 @@ def _next_attempt(tx: Tx, now: int, seq: int, view: DeliveryView) -> Reason:
     spec = tx.rows(sql("policy_find"), (int(view.policy_version),))
     spread = f"{Policy.from_spec(spec[0][0]).jitter.value} jitter, " if spec else ""
     spread = "" if spread.startswith("none") else spread
+    if last.next_at != view.available_at:
+        spread = "rescheduled, "
     status = "" if last.status is None else f" {last.status}"
     asked = "" if last.retry_after_us is None else f", Retry-After {span(last.retry_after_us)}"
     text = f"next attempt {at(view.available_at, now)} ({which}, {spread}{last.category}{status}{asked})"

@@ -185,10 +185,14 @@ class Rules:
         for fence, generation, start, next_at in starts:
             same = before is not None and before[0] == generation
             due = [before[1] or 0 if before is not None and same else self.grants[generation][3]]
+            moved = self._rescheduled(generation, fence)
+            since = -1 if moved is None else moved["fence"]
+            if moved is not None and not any(since < row["fence"] < fence for row in self.by_fence):
+                due = [moved["amount"]]
             due += [
                 transition["at"] + _DEFERRAL_US
                 for transition in self.case.transitions
-                if transition["kind"] in ("deferred", "interrupted") and transition["fence"] < fence
+                if transition["kind"] in ("deferred", "interrupted") and since < transition["fence"] < fence
             ]
             if start < max(due):
                 yield f"the attempt with fence {fence} started {max(due) - start} us before it was due"
@@ -196,6 +200,10 @@ class Rules:
         for attempt in self.case.attempts:
             if attempt["next_at"] is not None:
                 yield from self._delay(attempt)
+
+    def _rescheduled(self, generation: int, before_fence: int) -> Row | None:
+        moves = (row for row in reversed(self.case.transitions) if row["kind"] == "rescheduled")
+        return next((row for row in moves if row["generation"] == generation and row["fence"] < before_fence), None)
 
     def _delay(self, attempt: Row) -> Iterator[str]:
         policy = self.ledger.policies[self.grants[attempt["generation"]][2]]
@@ -309,6 +317,9 @@ class Rules:
         }
         if want["disposition"] == 0 and not self.facts["deferrals"]:
             want["available_at"] = attempts[-1]["next_at"] if attempts else self.grants[self.latest][3]
+            moved = self._rescheduled(self.latest, self.facts["fence"] + 1)
+            if moved is not None and moved["fence"] == self.facts["fence"]:
+                want["available_at"] = moved["amount"]
         for column, value in want.items():
             if self.facts[column] != value:
                 yield f"{column.removeprefix('state_')} is {self.facts[column]}, the entries add up to {value}"

@@ -190,9 +190,9 @@ class Fold:
         before: Attempt | None,
         opened: Mapping[int, int],
     ) -> Iterator[Finding]:
-        due = [opened.get(generation, 0)]
-        floor = 0
-        if before is not None:
+        floor, first_due = self.e.rescheduled(generation, fence) or (0, opened.get(generation, 0))
+        due = [first_due]
+        if before is not None and before.fence > floor:
             floor = before.fence
             if before.generation == generation and before.next_at is not None:
                 due.append(before.next_at)
@@ -277,12 +277,15 @@ class Fold:
         have = self.state.available_at
         want: int | None = self.facts.first_due_at if self.latest == 0 else None
         least = self.grants[-1].opened_at if self.latest else 0
+        moved_after, want = self.e.rescheduled(self.latest, self.state.fence + 1) or (-1, want)
         for a in self.current:
+            if a.fence <= moved_after:
+                continue
             if a.deferrals:
                 want = None
             if a.next_at is not None:
                 want = a.next_at
-        if self.state.deferrals:
+        if self.state.deferrals and moved_after < self.state.fence - self.leased:
             want = None
             floor = self.last.fence if self.last else 0
             if self.state.disposition <= Disposition.LEASED:

@@ -17,7 +17,7 @@ column               rule        expected value
 ``fence``            fence       attempts and deferrals of all generations, plus 1 if leased
 ``deferrals``        fence       leases since the last attempt, excluding the current lease
 ``own_faults``       deferrals   deferrals since the last attempt with category ``own_fault``
-``available_at``     available   last ``next_at``, or ``first_due_at``; after a deferral, at least its delay
+``available_at``     available   last ``next_at``, ``rescheduled`` or ``first_due_at``; at least a deferral's delay
 ``lane``             lane        ``retry`` after a scheduled retry; else ``redrive`` if replayed, or ``fresh``
 ``hold``             hold        ``first_hold``, or the last hold, release, deferral or attempt; 0 unless waiting
 ``last_category``    category    category of the last attempt, deferral, expiry or accepted late outcome

@@ -6,6 +6,7 @@ BY``. PostgreSQL uses a sort order that only one index provides, and lateral sub
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal
 
@@ -42,7 +43,7 @@ from redrive.ledger.queries.schema import (
     worker,
 )
 from redrive.ledger.queries.schema import identity as identities
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import sql, steady
 from redrive.ledger.tx import Tx
 
 LIVE_DRIVES: Final = 200_000
@@ -70,6 +71,7 @@ class _Wanted:
     low: int | None
     high: int | None
     """Exclusive upper bound on seq. ``low`` is the inclusive lower bound."""
+    direction: Callable[[Any], Any] = sa.desc
 
 
 def delivery_statement(tx: Tx, filters: DeliveryFilter, before: int | None, limit: int) -> Select | None:
@@ -90,6 +92,16 @@ def bounded_statement(
         return None, None
     low = _edge(tx, wanted, most)
     return _statement(tx, wanted if low is None else replace(wanted, low=low), limit), low
+
+
+def oldest_seqs(tx: Tx, filters: DeliveryFilter, after: int, limit: int) -> list[int]:
+    """Return the seqs of up to ``limit`` matching deliveries above ``after``, oldest first."""
+    steady(tx)
+    wanted = _wanted(tx, filters, None)
+    if wanted is None:
+        return []
+    search = _statement(tx, replace(wanted, low=max(after + 1, wanted.low or 0), direction=sa.asc), limit)
+    return [seq for (seq,) in tx.rows(*compiled(tx, search.with_only_columns(search.selected_columns[0]).limit(limit)))]
 
 
 def _statement(tx: Tx, wanted: _Wanted, limit: int) -> Select:
@@ -257,7 +269,7 @@ def _on_sqlite(wanted: _Wanted) -> Select:
     statement = sa.select(d.seq, *columns).select_from(root).where(*clauses, *_within(order, wanted))
     if hint is not None:
         statement = statement.with_hint(*hint, dialect_name="sqlite")
-    return statement.order_by(order.desc())
+    return statement.order_by(wanted.direction(order))
 
 
 def beside(table: sa.Table, name: str, *clauses: Clause) -> Any:
@@ -301,7 +313,7 @@ def _on_postgres(tx: Tx, wanted: _Wanted) -> Select:
     policy: Select = sa.select(g.policy_version).where(g.seq == s.seq, g.generation == s.generation)
     label: Select = sa.select(worker.c.name).where(worker.c.worker == s.leased_by)
     columns = view_columns(d, s, events.c, _one(policy, generation), _one(label, worker))
-    return sa.select(d.seq, *columns).select_from(root).where(*where).order_by(*(one.desc() for one in order))
+    return sa.select(d.seq, *columns).select_from(root).where(*where).order_by(*map(wanted.direction, order))
 
 
 def _one(statement: Select, table: sa.Table) -> sa.ScalarSelect[Any]:
@@ -309,11 +321,11 @@ def _one(statement: Select, table: sa.Table) -> sa.ScalarSelect[Any]:
 
 
 def _live(tx: Tx, wanted: _Wanted) -> Any:
-    """Select unfinished deliveries, newest first. ``seq + 0`` forces their partial index instead of the primary key."""
+    """Select unfinished deliveries in seq order. ``seq + 0`` forces their partial index instead of the primary key."""
     place = state.c.seq + _ZERO
     clauses = [state.c.disposition <= _ONE, *wanted.states, *_within(place, wanted)]
     if wanted.start == "leased":
         until = tx.rows(sql("clock_read"))[0][0] + LEASE_US
         clauses.append(until >= ENDS)
     live = sa.select(*state.c, place.label("place")).where(*clauses)
-    return live.order_by(place.desc()).offset(_NO_MERGE).subquery("s")
+    return live.order_by(wanted.direction(place)).offset(_NO_MERGE).subquery("s")

@@ -278,6 +278,8 @@ class _Timeline:
             text = f"corrected{who}{because}; the new delivery is {category}"
         elif kind == OVER_CEILING:
             text = f"accepted above the queue depth limit{because}"
+        elif kind == "rescheduled":
+            text = f"next attempt moved to {iso(amount)}{who}{because}"
         elif kind == "age_extended":
             text = f"deadline extended by {span(amount)} for time spent paused"
         elif kind.startswith("late_"):
@@ -300,7 +302,8 @@ class _Timeline:
             reason=reason,
             count=count,
             hold=hold_word(hold_of(category)) if kind == "held" else None,
-            extended_us=amount,
+            extended_us=amount if kind == "age_extended" else None,
+            next_at=iso(amount) if kind == "rescheduled" else None,
         )
 
     def _pauses(self) -> None:

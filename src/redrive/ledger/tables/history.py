@@ -127,7 +127,7 @@ class Transition(NamedTuple):
     fence: int
     category: str | None
     amount: int | None = None
-    """The deadline extension in microseconds, for ``age_extended`` entries."""
+    """In microseconds, the deadline extension of ``age_extended`` or the new due time of ``rescheduled``."""
 
 
 class Finding(NamedTuple):
@@ -167,6 +167,13 @@ class Entries:
             and (fence is None or t.fence < fence or (t.fence == fence and t.at <= at))
         )
         return grant.deadline_at + sum(given)
+
+    def rescheduled(self, generation: int, before_fence: int) -> tuple[int, int] | None:
+        """Return (fence, due time) of a generation's latest ``rescheduled`` entry before a lease, if there is one."""
+        for t in reversed(self.transitions):
+            if t.kind == "rescheduled" and t.generation == generation and t.fence < before_fence:
+                return t.fence, t.amount or 0
+        return None
 
 
 @dataclass(frozen=True, slots=True)

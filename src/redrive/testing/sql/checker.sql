@@ -29,7 +29,7 @@ SELECT seq, fence, generation, number, started_at, ended_at, outcome, category, 
 FROM {schema}.attempt ORDER BY seq, generation, number, fence
 
 -- name: transitions
-SELECT seq, at, kind, generation, fence FROM {schema}.transition ORDER BY transition
+SELECT seq, at, kind, generation, fence, amount FROM {schema}.transition ORDER BY transition
 
 -- name: dead_letters
 SELECT seq, generation, state, cause, category, attempts FROM {schema}.dead_letter ORDER BY dead_letter

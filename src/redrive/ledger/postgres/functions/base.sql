@@ -39,3 +39,16 @@ BEGIN
   RETURN NULL;
 END
 $$;
+
+-- Reject a change of a delivery's due time that its history does not record.
+CREATE OR REPLACE FUNCTION {schema}.require_rescheduled() RETURNS trigger LANGUAGE plpgsql
+SET enable_seqscan = off SET enable_bitmapscan = off AS $$
+BEGIN
+  PERFORM 1 FROM {schema}.transition t
+  WHERE t.seq = NEW.seq AND t.kind = 'rescheduled' AND t.fence = NEW.fence AND t.amount = NEW.available_at;
+  IF NOT FOUND THEN
+    RAISE EXCEPTION 'redrive: illegal change of a delivery' USING ERRCODE = 'check_violation';
+  END IF;
+  RETURN NULL;
+END
+$$;

@@ -1,0 +1,21 @@
+"""Change the due time of waiting deliveries."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+
+
+def reschedule(tx: Tx, now: int, due_times: Mapping[int, int], *, actor: str, reason: str | None) -> int:
+    """Move deliveries earlier or later, and return the number moved. Deliveries that are not waiting are ignored.
+
+    ``due_times`` maps the seqs of deliveries that the caller has locked to their new times. Each move adds a
+    ``rescheduled`` history entry, from which ``verify`` derives the due time. The retry budget and deadline stay the
+    same.
+    """
+    times = json.dumps(due_times)
+    tx.run(sql("reschedule_note"), (times, now, str(actor), reason))  # first, because PostgreSQL's trigger requires it
+    return tx.run(sql("reschedule"), (times,))

@@ -1,0 +1,58 @@
+-- Rescheduling, and actions on many unfinished deliveries at once.
+
+-- name: bulk_lock (postgres)
+-- Lock deliveries, skipping those that another transaction has locked. $1 seqs
+SELECT seq FROM {schema}.delivery_state WHERE seq = ANY ($1::text::bigint[]) FOR UPDATE SKIP LOCKED
+
+-- name: bulk_lock (sqlite)
+SELECT value FROM json_each(?1)
+
+-- name: bulk_rows (postgres)
+-- Deliveries as bulk_selection.Candidate, in the given order. $1 seqs
+SELECT s.seq, d.delivery_id, d.handler, d.destination, d.tenant,
+       (SELECT e.event_type FROM {schema}.event e WHERE e.event_seq = d.event_seq),
+       s.disposition, s.hold, s.generation, s.fence, s.available_at, s.max_attempts - s.attempt, s.ambiguous,
+       s.cancel_requested, s.lane = 1 OR s.deferrals > 0,
+       coalesce((SELECT a.ended_at + a.retry_after FROM {schema}.attempt a WHERE a.seq = s.seq AND a.fence = s.fence), 0)
+FROM unnest($1::text::bigint[]) AS j (seq)
+CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.seq OFFSET 0) AS s
+CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery d WHERE d.seq = j.seq OFFSET 0) AS d
+
+-- name: bulk_rows (sqlite)
+SELECT s.seq, d.delivery_id, d.handler, d.destination, d.tenant,
+       (SELECT e.event_type FROM event e WHERE e.event_seq = d.event_seq),
+       s.disposition, s.hold, s.generation, s.fence, s.available_at, s.max_attempts - s.attempt, s.ambiguous,
+       s.cancel_requested, s.lane = 1 OR s.deferrals > 0,
+       coalesce((SELECT a.ended_at + a.retry_after FROM attempt a WHERE a.seq = s.seq AND a.fence = s.fence), 0)
+FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = j.value CROSS JOIN delivery d ON d.seq = s.seq
+
+-- name: reschedule_note (postgres)
+-- Record the new due times of waiting deliveries. $1 JSON object of times by seq $2 now $3 actor $4 reason
+INSERT INTO {schema}.transition (seq, at, kind, generation, fence, actor, reason, amount)
+SELECT s.seq, $2::bigint, 'rescheduled', s.generation, s.fence, $3::text, $4::text, j.value::bigint
+FROM json_each_text($1::text::json) AS j
+CROSS JOIN LATERAL (SELECT * FROM {schema}.delivery_state s WHERE s.seq = j.key::bigint OFFSET 0) AS s
+WHERE s.disposition = 0
+
+-- name: reschedule_note (sqlite)
+INSERT INTO transition (seq, at, kind, generation, fence, actor, reason, amount)
+SELECT s.seq, ?2, 'rescheduled', s.generation, s.fence, ?3, ?4, j.value
+FROM json_each(?1) j CROSS JOIN delivery_state s ON s.seq = CAST(j.key AS INTEGER)
+WHERE s.disposition + 0 = 0
+
+-- name: reschedule (postgres)
+-- Set the due times that reschedule_note recorded. Stage 1 keeps a delivery out of the ready queue until a claim finds
+-- it due. Stage 2 (isolated) is preserved. $1 JSON object of times by seq
+UPDATE {schema}.delivery_state s SET available_at = j.due_at, stage = greatest(s.stage, 1)
+FROM (SELECT key::bigint AS seq, value::bigint AS due_at FROM json_each_text($1::text::json) OFFSET 0) AS j
+WHERE s.seq = j.seq AND s.disposition + 0 = 0
+
+-- name: reschedule (sqlite)
+UPDATE delivery_state SET available_at = j.due_at, stage = max(stage, 1)
+FROM (SELECT CAST(key AS INTEGER) AS seq, value AS due_at FROM json_each(?1)) j
+WHERE delivery_state.seq = j.seq AND disposition + 0 = 0
+
+-- name: breaker_end_cooldown
+-- Allow an open circuit breaker's next trial delivery now. $1 destination $2 now
+UPDATE {schema}.gate SET breaker_until = $2::bigint
+WHERE kind = 2 AND name = $1::text AND breaker = 1 AND breaker_until > $2::bigint

@@ -1,0 +1,307 @@
+"""Retry or cancel many unfinished deliveries. A preview runs the same rules as the action, without writing."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from functools import cache, partial
+from typing import Final
+
+from redrive.domain.actor import Role, permit, role_of, sees_all
+from redrive.domain.delivery import Disposition
+from redrive.domain.gates import Breaker, Gate, GateKind, Rate
+from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.recovery_rules import RecoveryRules
+from redrive.domain.units import SECOND
+from redrive.domain.values import check_label, check_reason
+from redrive.errors import Conflict, Forbidden
+from redrive.ledger.base import Ledger
+from redrive.ledger.lifecycle.reschedule import reschedule
+from redrive.ledger.limits import gate_names, gates
+from redrive.ledger.queries.criteria import DeliveryFilter
+from redrive.ledger.statements import ledger_now, sql, steady
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tx import Tx, int_array
+from redrive.recovery.bulk_report import BulkReport
+from redrive.recovery.bulk_selection import Candidate, Deliveries, batches, describe, load, validate
+from redrive.recovery.plans import RATE
+
+_SAMPLE_SIZE: Final = 5
+
+
+class Bulk:
+    """Retry or cancel unfinished deliveries by ID or filter. Available as ``app.bulk``.
+
+    Every method requires the operator role. Changes are committed and audited in batches, so repeat an interrupted call
+    to finish it. Methods block. In a coroutine, call them with ``asyncio.to_thread``.
+    """
+
+    def __init__(self, ledger: Ledger, rules: RecoveryRules | None = None) -> None:
+        self._ledger = ledger
+        self._rules = rules or RecoveryRules()
+
+    def preview_retry(
+        self, deliveries: Deliveries, *, rate: Rate | str | None = None, actor: str = "library"
+    ) -> BulkReport:
+        """Report the effect of :meth:`retry` with the same arguments, without changing anything."""
+        return _Run(self._ledger, deliveries, actor, rate=self._rate(rate, actor)).report()
+
+    def retry(
+        self,
+        deliveries: Deliveries,
+        *,
+        reason: str,
+        rate: Rate | str | None = None,
+        actor: str = "library",
+        seen: BulkReport | None = None,
+    ) -> BulkReport:
+        """Move the next attempt of deliveries in backoff forward, oldest first. No extra attempt is granted.
+
+        Deliveries that are paused, held or waiting for a Retry-After delay are skipped, and limits still apply. An open
+        circuit breaker sends its trial delivery immediately.
+
+        Args:
+            deliveries: A ``DeliveryFilter`` or a list of delivery IDs.
+            reason: Explanation for the audit log.
+            rate: Rate at which the deliveries become due. Defaults to ``10/s``, or the actor's maximum if lower.
+            actor: User to authorize and record in the audit log.
+            seen: Result of :meth:`preview_retry`. Deliveries accepted after that preview are not changed.
+
+        Raises:
+            Forbidden: The rate exceeds the replay rate limit of the actor's role.
+            NotFound: An ID, or a name in the filter, is unknown. Nothing is changed.
+        """
+        check_reason(reason)
+        return _Run(self._ledger, deliveries, actor, rate=self._rate(rate, actor), reason=reason).report(seen)
+
+    def preview_cancel(self, deliveries: Deliveries, *, actor: str = "library") -> BulkReport:
+        """Report the effect of :meth:`cancel` with the same arguments, without changing anything."""
+        return _Run(self._ledger, deliveries, actor).report()
+
+    def cancel(
+        self, deliveries: Deliveries, *, reason: str, actor: str = "library", seen: BulkReport | None = None
+    ) -> BulkReport:
+        """Cancel deliveries permanently. A running delivery is cancelled when its attempt ends, unless it succeeds.
+
+        Args:
+            deliveries: A ``DeliveryFilter`` or a list of delivery IDs.
+            reason: Explanation for the audit log.
+            actor: User to authorize and record in the audit log.
+            seen: Result of :meth:`preview_cancel`. Deliveries accepted after that preview are not cancelled.
+
+        Raises:
+            Conflict: More deliveries match than ``seen`` counted. Nothing is changed.
+            NotFound: An ID, or a name in the filter, is unknown. Nothing is changed.
+        """
+        check_reason(reason)
+        if seen is not None and _Run(self._ledger, deliveries, actor).report(seen).count > seen.count:
+            raise Conflict(
+                "more deliveries match than the preview showed",
+                param="deliveries",
+                hint="nothing was cancelled; review a new preview and try again",
+            )
+        return _Run(self._ledger, deliveries, actor, reason=reason).report(seen)
+
+    def _rate(self, given: Rate | str | None, actor: str) -> Rate:
+        rate = Rate.parse(given) if isinstance(given, str) else given or RATE
+        ceiling = self._rules.ceiling(role_of(actor))
+        if ceiling is None or rate.interval_ns >= ceiling.rate.interval_ns:
+            return rate
+        if given is None:
+            return ceiling.rate
+        raise Forbidden(f"the maximum retry rate for {role_of(actor).person} is {ceiling.rate}", param="rate")
+
+
+@dataclass(slots=True)
+class _Batch:
+    """The decisions of one transaction. They are counted after it commits, because a transaction can be repeated."""
+
+    next_slot_ns: int = 0
+    changed: list[Candidate] = field(default_factory=list)
+    skipped: Counter[str] = field(default_factory=Counter)
+    due_times: dict[int, int] = field(default_factory=dict)
+    breakers: set[str] = field(default_factory=set)
+
+
+class _Run:
+    """One pass over a selection: a retry if it has a ``rate``, or else a cancellation. Previews have no ``reason``."""
+
+    def __init__(
+        self, ledger: Ledger, deliveries: Deliveries, actor: str, *, rate: Rate | None = None, reason: str | None = None
+    ) -> None:
+        check_label(actor, "actor")
+        permit(actor, Role.OPERATOR, "retry deliveries" if rate else "cancel deliveries")
+        self._ledger, self._deliveries = ledger, validate(deliveries)
+        self._actor, self._rate, self._reason = actor, rate, reason
+        self._next_slot_ns = 0
+
+    def report(self, seen: BulkReport | None = None) -> BulkReport:
+        """Process every batch and return the totals."""
+        as_of = seen.selected_at if seen else self._ledger.read_sync(lambda tx: ledger_now(tx, self._ledger.estimate()))
+        destinations, skipped, breakers, sample = Counter[str](), Counter[str](), set[str](), list[str]()
+        ambiguous = running = last_attempt = 0
+        last_due_at = None
+        for batch in self._batches(as_of):
+            self._next_slot_ns = batch.next_slot_ns
+            if self._reason is not None:
+                for destination in batch.breakers - breakers:
+                    self._ledger.transact_sync(partial(self._end_cooldown, destination=destination))
+            breakers |= batch.breakers
+            skipped += batch.skipped
+            sample += [row.id for row in batch.changed[: _SAMPLE_SIZE - len(sample)]]
+            last_due_at = max(batch.due_times.values(), default=last_due_at)
+            for row in batch.changed:
+                destinations[row.destination] += 1
+                ambiguous += row.ambiguous
+                running += row.disposition == Disposition.LEASED
+                last_attempt += row.attempts_left == 1 and row.seq in batch.due_times
+        if not destinations and not skipped:
+            self._ledger.read_sync(self._check_names)
+        return BulkReport(
+            selected_at=as_of,
+            count=destinations.total(),
+            destinations=dict(destinations.most_common()),
+            skipped=dict(skipped.most_common()),
+            sample=tuple(sample),
+            ambiguous=ambiguous,
+            running=running,
+            last_attempt=last_attempt,
+            rate=str(self._rate) if self._rate else None,
+            last_due_at=last_due_at,
+            breakers=tuple(sorted(breakers)),
+        )
+
+    def _batches(self, as_of: int) -> Iterator[_Batch]:
+        for seqs in batches(self._ledger, self._deliveries, self._actor, as_of):
+            if self._reason is None:
+                yield self._ledger.read_sync(partial(self._decide, now=as_of, seqs=seqs))
+                continue
+            batch, contended = self._ledger.transact_sync(partial(self._change_unlocked, seqs=seqs))
+            yield batch
+            for seq in contended:  # waiting for a row while holding others could deadlock with a worker
+                yield self._ledger.transact_sync(partial(self._change_one, seq=seq))
+
+    def _change_unlocked(self, tx: Tx, now: int, seqs: Sequence[int]) -> tuple[_Batch, list[int]]:
+        steady(tx)
+        locked = {seq for (seq,) in tx.rows(sql("bulk_lock"), (int_array(tx, seqs),))}
+        return self._change(tx, now, sorted(locked)), [seq for seq in seqs if seq not in locked]
+
+    def _change_one(self, tx: Tx, now: int, seq: int) -> _Batch:
+        tx.rows(sql("standing"), (seq,))
+        return self._change(tx, now, [seq])
+
+    def _change(self, tx: Tx, now: int, seqs: Sequence[int]) -> _Batch:
+        batch = self._decide(tx, now, seqs)
+        if not batch.changed:
+            return batch
+        facts = {"deliveries": len(batch.changed), "selection": describe(self._deliveries)}
+        if self._rate:
+            reschedule(tx, now, batch.due_times, actor=self._actor, reason=self._reason)
+            action, facts["rate"] = "deliveries.retried", str(self._rate)
+        else:
+            self._cancel(tx, now, batch.changed)
+            action = "deliveries.cancelled"
+        target = batch.changed[0].id if len(batch.changed) == 1 else "deliveries"
+        append_audit(tx, now, self._actor, action, target, self._reason, None, json.dumps(facts))
+        return batch
+
+    def _cancel(self, tx: Tx, now: int, rows: Sequence[Candidate]) -> None:
+        for state, statement, kind in (
+            (Disposition.WAITING, "cancel_waiting", "cancelled"),
+            (Disposition.LEASED, "cancel_request", "cancel_requested"),
+        ):
+            if part := [row for row in rows if row.disposition == state]:
+                tx.many(sql(statement), [(row.seq,) for row in part])
+                by = (None, str(self._actor), self._reason)
+                tx.many(
+                    sql("transition_insert"), [(row.seq, now, kind, row.generation, row.fence, *by) for row in part]
+                )
+
+    def _decide(self, tx: Tx, now: int, seqs: Sequence[int]) -> _Batch:
+        rows = load(tx, seqs, self._actor)
+        batch = _Batch(max(self._next_slot_ns, now * 1000))
+        if sees_all(self._actor):
+            batch.skipped["finished"] = len(seqs) - len(rows)  # deleted by ledger retention
+        scopes = _scope_lookup(tx, now)
+        for row in rows:
+            skip: str | None
+            if row.disposition > Disposition.LEASED:
+                skip = "dead" if row.disposition == Disposition.DEAD else "finished"
+            elif self._rate:
+                skip = self._schedule(batch, row, scopes(row.handler, row.destination, row.tenant), now, self._rate)
+            else:
+                skip = "cancelling" if row.cancel_requested else None
+            if skip:
+                batch.skipped[skip] += 1
+            else:
+                batch.changed.append(row)
+        return batch
+
+    def _schedule(
+        self, batch: _Batch, row: Candidate, scopes: Sequence[gates.GateView], now: int, rate: Rate
+    ) -> str | None:
+        """Give a delivery the next time slot, or return the reason to skip it."""
+        if obstacle := _obstacle(row, scopes, now):
+            return obstacle
+        # Tenants share a job destination's circuit breaker, but a webhook destination belongs to one tenant.
+        if scopes and (sees_all(self._actor) or has_registered_destinations(row.handler)):
+            batch.breakers.update(scope.name for scope in scopes if scope.breaker == Breaker.OPEN.label)
+        if row.available_at <= now:
+            return "due"
+        slot = batch.next_slot_ns // 1000
+        # A delivery that is already due within its slot uses it, so that repeating a retry keeps the rate.
+        batch.next_slot_ns += rate.interval_ns
+        if row.available_at <= slot + min(rate.interval_ns // 1000, SECOND):
+            return "due_sooner"
+        batch.due_times[row.seq] = slot
+        return None
+
+    def _end_cooldown(self, tx: Tx, now: int, destination: str) -> None:
+        """Allow a trial delivery. Closing the breaker would waste the backlog's attempts if the fix did not work."""
+        if tx.run(sql("breaker_end_cooldown"), (destination, now)):
+            target = str(Gate(GateKind.DESTINATION, destination))
+            append_audit(tx, now, self._actor, "gate.trial_requested", target, self._reason)
+
+    def _check_names(self, tx: Tx) -> None:
+        """Raise :class:`NotFound` for a misspelled name, unless that would reveal other tenants' names."""
+        given = self._deliveries
+        if isinstance(given, DeliveryFilter) and sees_all(self._actor):
+            error = gate_names.unknown(tx, destination=given.destination, handler=given.handler, tenant=given.tenant)
+            if error:
+                raise error
+
+
+def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str], list[gates.GateView]]:
+    """Return a cached function from handler, destination and tenant to their paused, blocked or failing scopes."""
+    stopped = {
+        scope.gate: scope
+        for scope in gates.every(tx, now)
+        if scope.paused or scope.blocked_until_at or scope.breaker == Breaker.OPEN.label
+    }
+
+    @cache
+    def lookup(handler: str, destination: str, tenant: str) -> list[gates.GateView]:
+        names = gates.names(tx, handler, destination, tenant) if stopped else []
+        return [stopped[name] for name in names if name in stopped]
+
+    return lookup
+
+
+def _obstacle(row: Candidate, scopes: Sequence[gates.GateView], now: int) -> str | None:
+    """Return why a delivery must keep its due time.
+
+    Paused and blocked deliveries are not moved, because their slots would pass and they would all start at once.
+    """
+    if row.disposition == Disposition.LEASED:
+        return "running"
+    if row.hold:
+        return "held"
+    if any(scope.paused for scope in scopes):
+        return "paused"
+    if min(row.retry_after_until, row.available_at) > now or any(scope.blocked_until_at for scope in scopes):
+        return "retry_after"
+    if row.available_at > now and not row.in_backoff:
+        return "scheduled"
+    return None

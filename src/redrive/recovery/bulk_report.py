@@ -1,0 +1,68 @@
+"""The preview or result of a bulk retry or cancellation, and its description for the CLI and the console."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from redrive.ledger.records import Record
+
+SKIP_REASONS: Final = {
+    "dead": "dead-lettered; use replay or discard instead",
+    "finished": "already finished",
+    "running": "running now",
+    "cancelling": "cancellation already requested",
+    "held": "held by an operator or a disabled destination; release the hold or enable the destination first",
+    "paused": "paused; resume first",
+    "retry_after": "the receiver or handler requested a delay (Retry-After) that has not ended",
+    "scheduled": "scheduled for a later first attempt",
+    "due": "already due",
+    "due_sooner": "already due sooner than this rate would allow",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class BulkReport(Record):
+    """The preview or result of a bulk retry or cancellation."""
+
+    selected_at: int
+    """Time of the selection. Deliveries accepted later are not included."""
+    count: int
+    """Number of deliveries that were, or would be, retried early or cancelled."""
+    destinations: Mapping[str, int]
+    """``count`` by destination."""
+    skipped: Mapping[str, int]
+    """Number of unchanged deliveries by reason, such as ``paused`` or ``retry_after``."""
+    sample: tuple[str, ...]
+    """IDs of the oldest five deliveries in ``count``."""
+    ambiguous: int = 0
+    """Deliveries in ``count`` that may already have taken effect."""
+    running: int = 0
+    """Deliveries in ``count`` that are cancelled only if their running attempt fails."""
+    last_attempt: int = 0
+    """Deliveries in ``count`` that become dead letters if this retry fails."""
+    rate: str | None = None
+    last_due_at: int | None = None
+    """The latest new due time."""
+    breakers: tuple[str, ...] = ()
+    """Destinations whose open circuit breaker sends its trial delivery immediately."""
+
+    @property
+    def has_effect(self) -> bool:
+        """Whether the action changes a delivery or a circuit breaker."""
+        return bool(self.count or self.breakers)
+
+    def warnings(self) -> Iterator[str]:
+        """Yield the consequences to show before asking for confirmation."""
+        if self.ambiguous:
+            yield f"{self.ambiguous:,} may already have taken effect"
+        if self.running:
+            yield f"{self.running:,} running now will be cancelled only if the current attempt fails"
+        if self.last_attempt:
+            yield f"{self.last_attempt:,} will be dead-lettered if this attempt fails"
+        if self.breakers:
+            yield (
+                "an open circuit breaker will send one trial delivery now; if it succeeds, all due deliveries are sent "
+                "within the destination's limits"
+            )

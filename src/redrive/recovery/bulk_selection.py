@@ -1,0 +1,130 @@
+"""Select unfinished deliveries for a bulk action, in batches of bounded size."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import fields, replace
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from redrive.domain.actor import sees, sees_all, tenants_of
+from redrive.domain.delivery import Disposition
+from redrive.domain.identity import from_text, to_text
+from redrive.errors import Forbidden, InvalidInput
+from redrive.ledger.base import Ledger
+from redrive.ledger.queries import timeline
+from redrive.ledger.queries.criteria import CHOOSING, NO_DESTINATION, NOWHERE, DeliveryFilter, refuse_empty
+from redrive.ledger.statements import sql, steady
+from redrive.ledger.tx import Tx, int_array
+
+Deliveries = DeliveryFilter | Sequence[str]
+"""A filter, or a list of delivery IDs."""
+BATCH_SIZE: Final = 1000
+"""Deliveries changed per transaction, so that other writers are not blocked for long."""
+_SEARCH_SIZE: Final = 20 * BATCH_SIZE
+"""Matches fetched per search. A search can scan every unfinished delivery, so one search supplies many batches."""
+_UNFINISHED: Final = (Disposition.WAITING, Disposition.LEASED)
+
+
+class Candidate(NamedTuple):
+    """The facts that decide whether a bulk action applies to a delivery."""
+
+    seq: int
+    delivery_id: bytes
+    handler: str
+    destination: str
+    tenant: str
+    event_type: str | None
+    disposition: int
+    hold: int
+    generation: int
+    fence: int
+    available_at: int
+    attempts_left: int
+    ambiguous: int
+    cancel_requested: int
+    in_backoff: bool
+    """Whether a failure or deferral set ``available_at``. Otherwise the producer chose that time."""
+    retry_after_until: int
+    """End of the delay that the last attempt's receiver or handler requested, or 0."""
+
+    @property
+    def id(self) -> str:
+        """The delivery ID."""
+        return to_text("dlv", bytes(self.delivery_id))
+
+
+def load(tx: Tx, seqs: Sequence[int], actor: str) -> list[Candidate]:
+    """Read deliveries, omitting those that the actor may not access and those deleted by ledger retention."""
+    steady(tx)
+    rows = map(Candidate._make, tx.rows(sql("bulk_rows"), (int_array(tx, seqs),)))
+    return [row for row in rows if sees(actor, row.tenant, row.event_type)]
+
+
+def validate(deliveries: Deliveries) -> Deliveries:
+    """Return a selection in normal form. Raise :class:`InvalidInput` if it is empty or can only match finished work."""
+    if not deliveries or deliveries == DeliveryFilter():
+        raise InvalidInput("no deliveries are selected", param="deliveries", hint="pass delivery IDs or a filter")
+    if not isinstance(deliveries, DeliveryFilter):
+        ids = [deliveries] if isinstance(deliveries, str) else deliveries
+        return list(dict.fromkeys(to_text("dlv", from_text("dlv", one)) for one in ids))
+    refuse_empty({name: getattr(deliveries, name) for name in CHOOSING})
+    if deliveries.dispositions is not None and set(deliveries.dispositions).isdisjoint(_UNFINISHED):
+        raise InvalidInput(
+            "only unfinished deliveries can be retried or cancelled",
+            param="state",
+            hint="for dead letters, use redrive replay or redrive dead discard",
+        )
+    return replace(deliveries, destination=NO_DESTINATION) if deliveries.destination == NOWHERE else deliveries
+
+
+def describe(deliveries: Deliveries) -> dict[str, Any]:
+    """Return a selection's filters, or its number of IDs, for the audit log."""
+    if not isinstance(deliveries, DeliveryFilter):
+        return {"ids": len(deliveries)}
+    values = {field.name: getattr(deliveries, field.name) for field in fields(deliveries)}
+    values["dispositions"] = deliveries.dispositions and [state.label for state in deliveries.dispositions]
+    return {name: value for name, value in values.items() if value is not None}
+
+
+def batches(ledger: Ledger, deliveries: Deliveries, actor: str, as_of: int) -> Iterator[Sequence[int]]:
+    """Yield the seqs of a selection, oldest first. A filter matches only deliveries accepted by the time ``as_of``."""
+    if not isinstance(deliveries, DeliveryFilter):
+        yield from _split(ledger.read_sync(partial(_resolve, ids=deliveries, actor=actor)))
+        return
+    from redrive.ledger.queries.builder import oldest_seqs
+
+    tenants = tenants_of(actor)
+    if tenants is not None and deliveries.tenant not in (None, *tenants):
+        raise Forbidden(f"{actor} may only access these tenants: {', '.join(sorted(tenants))}", param="tenant")
+    until = deliveries.accepted_until
+    filters = replace(
+        deliveries,
+        dispositions=[state for state in deliveries.dispositions or _UNFINISHED if state in _UNFINISHED],
+        accepted_until=as_of + 1 if until is None else min(until, as_of + 1),
+    )
+    after = 0
+    while True:
+        seqs = ledger.read_sync(partial(oldest_seqs, filters=filters, after=after, limit=_SEARCH_SIZE))
+        yield from _split(seqs)
+        if len(seqs) < _SEARCH_SIZE:
+            return
+        after = seqs[-1]
+
+
+def _resolve(tx: Tx, ids: Sequence[str], actor: str) -> list[int]:
+    """Look up every ID before anything changes. An inaccessible ID raises the same error as an unknown one."""
+    from redrive.ledger.queries import search
+
+    if sees_all(actor):
+        return sorted(search.seqs(tx, ids))
+    seqs = [row[0] for one in ids for row in tx.rows(sql("identity_find"), (from_text("dlv", one),))]
+    visible = {row.id for batch in _split(seqs) for row in load(tx, batch, actor)}
+    for one in ids:
+        if one not in visible:
+            raise timeline.missing(one)
+    return sorted(seqs)
+
+
+def _split(seqs: Sequence[int]) -> Iterator[Sequence[int]]:
+    return (seqs[first : first + BATCH_SIZE] for first in range(0, len(seqs), BATCH_SIZE))
