@@ -148,3 +148,9 @@ def test_endless_throttling_stops_at_the_attempt_limit(monkeypatch: pytest.Monke
     with pytest.raises(InvalidInput) as raised:
         run("arrivals.count = 100", "failures.throttled = 1", "destination.retry_after = 1")
     assert raised.value.param == "policies.p"
+
+
+def test_a_429_that_times_out_does_not_raise_the_minimum_drain_time() -> None:
+    slow = ('destination.quota = "1/min"', "destination.timeout = 0.5")
+    result = run("arrivals.count = 100", "policies.p.max_attempts = 1", *slow)
+    assert result.minimum_drain_us == result.drain_us == SECOND // 2

@@ -179,7 +179,7 @@ def _capacity(scenario: Scenario, result: Result, figure: Figure) -> None:
     rate, slots = lowest_rate(scenario), usable_slots(scenario)
     columns = sorted({math.ceil(slots * scale) for scale in (1 / 16, 1 / 8, *_SCALES)})
     scales: Sequence[float] = _SCALES if rate else (1,)
-    drain = partial(minimum_drain, scenario, result.attempts - result.throttled, result.busy_time_us)
+    drain = partial(minimum_drain, scenario, result.admitted, result.busy_time_us)
     grid = [[drain(count, scale) for count in columns] for scale in scales]
     shades = [[math.log1p(cell) for cell in row] for row in grid]
     low, high = min(map(min, shades)), max(map(max, shades))

@@ -105,6 +105,7 @@ class _Run:
                 self._check_size()
                 progress(len(log.ends))
         progress(count)
+        log.admitted = self._receiver.admitted
         log.duplicates, log.breaker_openings = self._receiver.duplicates, self._throttle.openings
         log.cold_starts, log.uptime = self._fleet.cold_starts, self._fleet.uptime()
         return log

@@ -32,6 +32,7 @@ class Log:
     ambiguous_dead_letters: int = 0
     unknown: int = 0
     throttled: int = 0
+    admitted: int = 0
     busy: int = 0
     duplicates: int = 0
     breaker_openings: int = 0
@@ -71,12 +72,14 @@ class Result:
     minimum_drain_us: int
     max_throughput: float | None
     bottleneck: str
+    admitted: int = field(repr=False)
+    """The number of requests that the destination did not throttle."""
     timeline: Sequence[Sample] = field(repr=False)
     successes: Sequence[tuple[int, int]] = field(repr=False)
     """Pairs of an age and the number of deliveries that succeeded within it."""
 
     def as_dict(self) -> dict[str, Any]:
-        """Return the figures, without the curves, for JSON output."""
+        """Return the figures, without the chart data, for JSON output."""
         return {one.name: getattr(self, one.name) for one in fields(self) if one.repr}
 
 
@@ -104,9 +107,10 @@ def summarize(workload: Workload, policy: str, fleet: Scaling, log: Log) -> Resu
         worker_time_us=log.uptime,
         busy_time_us=log.busy,
         drain_us=log.ends[-1] - workload.arrivals[0],
-        minimum_drain_us=minimum_drain(scenario, attempts - log.throttled, log.busy),
+        minimum_drain_us=minimum_drain(scenario, log.admitted, log.busy),
         max_throughput=ceiling.per_second,
         bottleneck=ceiling.bound,
+        admitted=log.admitted,
         timeline=_timeline(workload.arrivals, log),
         successes=_successes(latencies),
     )

@@ -170,7 +170,7 @@ def parse(text: str, name: str = "scenario") -> Scenario:
         raise InvalidInput(
             f"{name} is not valid TOML: {exc}",
             param="scenario",
-            hint='durations and rates need quotes, as in over = "5m"; for an example: redrive simulate outage --print',
+            hint='check that line for stray or invisible characters, and for missing quotes, as in over = "5m"',
         ) from None
     try:
         root = Table(values, "", [key for key in _keys(Scenario) if key not in ("name", "source")])

@@ -75,7 +75,8 @@ class Table:
             return default
         value = self.values[key]
         if type(value) is not int or not least <= value <= most:
-            self.fail(key, f"must be a whole number from {least:,} to {most:,}", f"for example {key} = {default or 10}")
+            fix = f"for example {key} = {default or 10}" + (", without quotes" if isinstance(value, str) else "")
+            self.fail(key, f"must be a whole number from {least:,} to {most:,}", fix)
         return value
 
     def share(self, key: str, default: float = 0.0) -> float:

@@ -76,7 +76,12 @@ class Draws:
 
 
 class Receiver:
-    """The destination during one run. ``duplicates`` counts the effects beyond the first of each delivery."""
+    """The destination during one run.
+
+    Attributes:
+        admitted: The number of requests that were not throttled.
+        duplicates: The number of effects beyond the first of each delivery.
+    """
 
     def __init__(self, workload: Workload) -> None:
         scenario, count = workload.scenario, len(workload.arrivals)
@@ -89,6 +94,7 @@ class Receiver:
         self._failures = dict.fromkeys(workload.recovering, 0)
         self._took_effect = bytearray(count)
         self._quota = None if destination.quota is None else Bucket(destination.quota, destination.quota.tokens)
+        self.admitted = 0
         self.duplicates = 0
 
     def draw(self, delivery: int) -> Draws:
@@ -106,6 +112,7 @@ class Receiver:
     def respond(self, delivery: int, now: int, draws: Draws) -> tuple[Outcome, int]:
         """Process a request, and return the outcome that its sender sees and the attempt's duration."""
         outcome, duration = self._refusal(delivery, now, draws), draws.latency
+        self.admitted += outcome is not self._throttled
         if outcome is None:
             self.duplicates += self._took_effect[delivery]
             self._took_effect[delivery] = True
