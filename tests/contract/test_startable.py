@@ -62,9 +62,10 @@ def test_the_count_is_a_lower_bound_with_too_many_limits(desk: Desk, monkeypatch
     assert due(desk)[1] == Count(9, more=True)
 
 
+@pytest.mark.full
 def test_postgres_reads_each_row_a_few_times_before_analyze(database: str) -> None:
     with opened(database) as desk:
-        enqueue(desk, 3000, destinations=300)
+        enqueue(desk, 20_000, destinations=200)
         Limits(desk.ledger).set(Gate(GateKind.HANDLER, "job"), concurrency=2)
         Pausing(desk.ledger).pause(Gate(GateKind.DESTINATION, "d0"), reason="test")
 
@@ -73,4 +74,4 @@ def test_postgres_reads_each_row_a_few_times_before_analyze(database: str) -> No
             assert fleet.due(tx, desk.now).startable == Count(2)
             return tx.rows(ROWS_READ)[0][0] - before
 
-        assert 3000 <= desk.ledger.read_sync(rows_read) < 10 * 3000
+        assert 20_000 <= desk.ledger.read_sync(rows_read) < 10 * 20_000
