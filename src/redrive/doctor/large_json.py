@@ -11,7 +11,7 @@ from typing import Any, Final
 from redrive.doctor.entry import check_count
 from redrive.errors import InvalidInput
 
-WINDOWS: Final = (4 << 10, 128 << 10, 16 << 20)
+WINDOWS: Final = (4 << 10, 128 << 10, 4 << 20)
 """Numbers of characters in which to look for a complete value. The last is the maximum size of one entry."""
 _TOKEN: Final = len("-Infinity")
 """An error this close to the end of a window may be a token that the window cuts in two."""
