@@ -36,7 +36,7 @@ def run(python: Path, version: str, tests: list[str], reports: Path) -> str:
         fail(str(error))
     how = [
         "-m",
-        "not full",
+        "" if tests is ALL else "not full",
         "-q",
         "-n",
         "2",

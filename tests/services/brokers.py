@@ -143,6 +143,9 @@ class MotoServer(BrokerServer):
     def start(self) -> None:
         serve = (
             "from moto.server import create_backend_app; from werkzeug.serving import run_simple;"
+            # moto recounts the queue to check each message's four-day retention: 3 s per receive at a depth of 2,000.
+            "from moto.sqs.models import SQSBackend;"
+            "SQSBackend.is_message_valid_based_on_retention_period = lambda *arguments: True;"
             f"run_simple('127.0.0.1', {self.port}, create_backend_app('sqs'), threaded=True)"
         )
         self._spawn([sys.executable, "-c", serve], self.port, AWS_ENVIRONMENT)
