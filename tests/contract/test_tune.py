@@ -153,6 +153,7 @@ def test_waiting_for_a_first_attempt_counts_towards_the_age_unless_paused(here):
     here.desk.pass_time(MINUTE)
     here.work(OK)
     totals = tuned(here)["totals"]
+    assert tuned(here, "--destination", "crm")["totals"] == totals
     assert (totals["longest_wait_us"], totals["queued_us"], totals["executing_us"]) == (MINUTE, 62 * MINUTE, 25_000)
 
 

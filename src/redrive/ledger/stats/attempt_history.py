@@ -113,11 +113,13 @@ def _deliveries(
 ) -> tuple[list[Successes], list[Delivery], int | None]:
     """Read the newest deliveries in a range of seqs. Also return the lowest seq scanned, if more may follow."""
     bounds = (lowest, below, PAGE_DELIVERIES)
+    filters = (selection.since, selection.handler, selection.tenant)
     if selection.destination is None:
-        count, reached, seqs = tx.rows(sql("tuning_page"), bounds)[0]
+        count, reached, highest = tx.rows(sql("tuning_page"), bounds)[0]
+        groups = tx.rows(sql("tuning_range_groups"), (reached, *filters, highest))
     else:
         count, reached, seqs = tx.rows(sql("tuning_destination_page"), (*bounds, selection.destination))[0]
-    groups = tx.rows(sql("tuning_groups"), (seqs, selection.since, selection.handler, selection.tenant))
+        groups = tx.rows(sql("tuning_groups"), (seqs, *filters))
     successes, remaining = [], []
     for handler, destination, version, newest, *arrays in groups:
         due_at, started_at, duration_us, others = (json.loads(text or "[]") for text in arrays)
