@@ -19,6 +19,7 @@ FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/deliveries/hold", {}, Role.OPERATOR),
     ("/deliveries/release", {}, Role.OPERATOR),
     ("/deliveries/{id}/settle", {"effect": "none"}, Role.OPERATOR),
+    ("/deliveries/{id}/payload", {}, Role.OPERATOR),
     ("/deliveries/{id}/hold", {}, Role.OPERATOR),
     ("/deliveries/{id}/release", {}, Role.OPERATOR),
     ("/deliveries/{id}/cancel", {}, Role.OPERATOR),

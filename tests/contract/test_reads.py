@@ -235,6 +235,9 @@ def test_a_delivery_is_found_by_its_printed_id(desk: Desk) -> None:
         "effect": "none",
         "last_error": None,
         "last_status": None,
+        "last_location": None,
+        "ambiguity": None,
+        "throttled": 0,
     }
 
 
@@ -276,6 +279,8 @@ def test_attempts_say_what_they_showed_in_words(desk: Desk) -> None:
         "flags": ["told_to_wait"],
         "excerpt": "slow down",
         "error": None,
+        "location": None,
+        "message": None,
     }
     assert len(from_text("att", first.id)) == 16
     assert first.id != second.id
@@ -500,6 +505,9 @@ FILTERS: list[tuple[dict[str, Any], str]] = [
     ({"dead_since": START, "dispositions": [Disposition.WAITING]}, ""),
     ({"cause": "permanent"}, "b"),
     ({"status": 400}, "b"),
+    ({"error": "-", "location": "-"}, "hgfedcba"),
+    ({"location": "%"}, ""),
+    ({"response_lost": True}, "f"),
     ({"generation": 1}, ""),
     ({"redrive": NO_REDRIVE}, ""),
     ({"tenant": "' OR 1 = 1 --"}, ""),
@@ -674,6 +682,9 @@ def bury(desk: Desk) -> Desk:
 
 JOB_A0, JOB_D = to_text("dlv", delivery_id("job", "t1", "a0")), to_text("dlv", delivery_id("job", "t2", "d"))
 DEAD_FILTERS: list[tuple[dict[str, Any], int]] = [
+    ({"error": "-", "location": "-"}, 6),
+    ({"error": "KeyError"}, 0),
+    ({"response_lost": True, "ambiguous": False}, 0),
     ({}, 6),
     ({"state": None}, 7),
     ({"state": DeadLetterState.REDRIVEN}, 1),
@@ -805,6 +816,8 @@ def test_a_dead_letter_carries_its_evidence(graves: Desk) -> None:
         "effect": "none",
         "last_error": None,
         "last_status": 400,
+        "last_location": None,
+        "ambiguity": None,
         "first_queued_at": T0,
         "envelope_version": 1,
     }

@@ -23,6 +23,7 @@ from redrive.ledger.records import (
     DeadCount,
     DeadLetterView,
     DeliveryView,
+    ErrorGroup,
     PauseView,
     StatusView,
     TimelineEntry,
@@ -92,8 +93,8 @@ class RemoteOperations:
         """Return a delivery's full history, oldest first."""
         return [record(TimelineEntry, one) for one in self._http.get(f"/deliveries/{delivery_id}/timeline")["items"]]
 
-    def payload(self, delivery_id: str) -> tuple[str, bytes]:
-        """Return a delivery's payload as (content type, bytes)."""
+    def payload(self, delivery_id: str, *, actor: str | None = None) -> tuple[str, bytes]:
+        """Return a delivery's payload as (content type, bytes). The read is recorded in the audit log."""
         found = self._http.get(f"/deliveries/{delivery_id}/payload")
         return found["content_type"], base64.b64decode(found["payload_base64"])
 
@@ -118,6 +119,13 @@ class RemoteOperations:
             return []
         found = self._http.get("/dead-letters/counts", **dead_query(filters or DeadFilter()))
         return [record(DeadCount, one) for one in found["items"]]
+
+    def dead_errors(self, filters: DeadFilter | None = None) -> Sequence[ErrorGroup]:
+        """Group open dead letters by handler, exception class and location."""
+        if filters is not None and _none(filters):
+            return []
+        found = self._http.get("/dead-letters/errors", **dead_query(filters or DeadFilter()))
+        return [record(ErrorGroup, one) for one in found["items"]]
 
     def status(self) -> StatusView:
         """Return a summary of the ledger: delivery counts, due work and anything that blocks it."""

@@ -24,6 +24,7 @@ from redrive.console.pages import (
     deliveries,
     delivery,
     destinations,
+    errors,
     home,
     pauses,
     plan,
@@ -64,6 +65,7 @@ PAGES: Final[Mapping[str, Page]] = {
     "/destinations": destinations.listed,
     "/destinations/{id:path}/settings": settings.show,
     "/destinations/{id:path}": destinations.show,
+    "/errors": errors.listed,
     "/help": signs.show,
     "/pauses": pauses.listed,
     "/redrives": redrives.listed,
@@ -80,6 +82,7 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/deliveries/hold": Action(deliveries.hold, deliveries.search, "hold deliveries"),
     "/deliveries/release": Action(deliveries.release, deliveries.search, "release deliveries"),
     "/deliveries/{id}/settle": Action(delivery.settle, delivery.show, "discard a dead letter"),
+    "/deliveries/{id}/payload": Action(delivery.payload, delivery.show, "view a payload"),
     "/deliveries/{id}/hold": Action(delivery.hold, delivery.show, "hold a delivery"),
     "/deliveries/{id}/release": Action(delivery.release, delivery.show, "release a delivery"),
     "/deliveries/{id}/cancel": Action(delivery.cancel, delivery.show, "cancel a delivery"),
@@ -108,6 +111,7 @@ OF_EVENTS: Final[frozenset[Page]] = frozenset(
     {
         *(deliveries.search, deliveries.hold, deliveries.release, redrive.download, signs.show, pauses.listed),
         *(delivery.show, delivery.download, delivery.settle, delivery.hold, delivery.release, delivery.cancel),
+        *(delivery.payload, errors.listed),
         *(redrives.listed, plan.new, plan.create, redrive.show, redrive.decide, redrive.start, redrive.halt),
         *(redrive.resume, redrive.set_rate, redrive.end, redrives.halt_all, plan.making),
     }

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
+from redrive.domain.effect import Ambiguity
 from redrive.domain.outcome import Category
 from redrive.domain.recovery import LeftOut
 from redrive.domain.release import State
@@ -30,6 +31,13 @@ class Sign(NamedTuple):
     word: str
 
 
+AMBIGUITIES: Final[Mapping[str | None, Sign]] = {
+    Ambiguity.NO_RESPONSE: Sign("unsure", "warn", "unknown outcome"),
+    Ambiguity.IMPORTED: Sign("unsure", "warn", "unknown outcome"),
+    Ambiguity.EXCEPTION: Sign("unsure", "warn", "may have partly run"),
+    Ambiguity.ERROR_RESPONSE: Sign("unsure", "off", "error response"),
+    Ambiguity.IDEMPOTENT: Sign("yes", "off", "idempotent"),
+}
 DISPOSITIONS: Final[Mapping[str, Sign]] = {
     "waiting": Sign("wait", "", "waiting"),
     "leased": Sign("run", "run", "running"),

@@ -55,7 +55,7 @@ class Facts(NamedTuple):
     served: bool = True
     """Whether a live worker supports the handler and payload version. Also True if no worker is running."""
     recognised: bool = True
-    """Whether the receiver gets the delivery ID and can deduplicate by it. True for all webhooks."""
+    """Whether a duplicate can be detected. True for webhooks, which carry their ID, and for idempotent handlers."""
     obstacle: LeftOut | None = None
     """The reason that an imported message cannot return to its queue, if any."""
 

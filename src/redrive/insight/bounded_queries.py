@@ -12,9 +12,10 @@ from redrive.domain.actor import sees_all
 from redrive.domain.delivery import Disposition, Hold
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries import search, timeline
+from redrive.ledger.queries.error_groups import error_groups
 from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
 from redrive.ledger.queries.search import Page
-from redrive.ledger.records import Count, DeadLetterView, DeliveryView
+from redrive.ledger.records import Count, DeadLetterView, DeliveryView, ErrorGroup
 from redrive.ledger.statements import ledger_now
 from redrive.ledger.stats import in_doubt as doubts
 from redrive.ledger.stats import load
@@ -104,6 +105,11 @@ class Glance:
     def count(self, filters: DeadFilter) -> Count:
         """Count matching dead letters, up to 10,000."""
         return self._ledger.read_sync(lambda tx: search.glance_count(tx, filters, _MAX_COUNT))
+
+    def errors(self, filters: DeadFilter) -> tuple[list[ErrorGroup], bool]:
+        """Group the newest matching dead letters by error. Also return whether older matches may exist."""
+        groups = self._ledger.read_sync(lambda tx: error_groups(tx, filters, _MAX_COUNT))
+        return groups, sum(group.count for group in groups) == _MAX_COUNT
 
     def repeats(self, destination: str, since: int) -> int:
         """Count the duplicates that a destination's receiver has reported, as evidence that it deduplicates.

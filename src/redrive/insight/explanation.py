@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from redrive.domain.effect import Verdict
+from redrive.domain.effect import Ambiguity, Verdict
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Category
 from redrive.domain.text import plural
@@ -34,6 +34,13 @@ _FAILURE_TEXT: Final[Mapping[str, str]] = {
     Category.WORKER_LOST: "lost its worker",
     Category.REJECTED: "rejected the delivery permanently",
     Category.CONFIRM_FAILED: "could not confirm the outcome",
+}
+AMBIGUITY_TEXT: Final[Mapping[str, str]] = {
+    Ambiguity.NO_RESPONSE: "the result was lost, so the work may well have succeeded",
+    Ambiguity.IMPORTED: "the queue's consumer may have processed the message",
+    Ambiguity.EXCEPTION: "the handler may have made changes before it raised",
+    Ambiguity.ERROR_RESPONSE: "the receiver returned an error, so the work probably failed but may have been done",
+    Ambiguity.IDEMPOTENT: "the handler is idempotent, so a duplicate is harmless",
 }
 _WAITS: Final = {
     "paused": "a pause is active",
@@ -138,13 +145,20 @@ def reason(attempt: AttemptView) -> str:
     """Format an attempt's result: ``http_503``, or ``handler_error (KeyError)`` if there is no HTTP status."""
     if attempt.status is not None:
         return f"http_{attempt.status}"
-    return attempt.category + (f" ({attempt.error})" if attempt.error is not None else "")
+    return timeline.result_text(attempt.category, None, attempt.error, attempt.location)
 
 
 def last_result(view: DeliveryView | DeadLetterView) -> str:
     """Format the last attempt's result for a list, as the timeline does. Return ``-`` if there is none."""
     category = view.last_category if isinstance(view, DeliveryView) else view.category
-    return timeline.result_text(category or "-", view.last_status, view.last_error)
+    return timeline.result_text(category or "-", view.last_status, view.last_error, view.last_location)
+
+
+def request_count(view: DeliveryView) -> str:
+    """Return a suffix such as `` (7 requests, 6 throttled)``, or an empty string if every request used an attempt."""
+    if not view.throttled:
+        return ""
+    return f" ({plural(view.attempt + view.throttled, 'request')}, {view.throttled:,} throttled)"
 
 
 def _at(us: int, now: int) -> str:
@@ -154,7 +168,10 @@ def _at(us: int, now: int) -> str:
 def _last(known: Known) -> str:
     """Return ``, last http_503 from orders at ...``, or an empty string if no attempt has finished."""
     last = known.last
-    return "" if last is None else f", last {reason(last)} from {known.target} {_at(last.ended_at, known.now)}"
+    if last is None:
+        return ""
+    source = f"from {known.target} {_at(last.ended_at, known.now)}"
+    return f"{request_count(known.view)}, last {reason(last)} {source}{timeline.quoted_text(last)}"
 
 
 def _attempts_used(view: DeliveryView) -> str:
@@ -173,9 +190,12 @@ def _effect(known: Known) -> str:
     if unsure:
         numbers = ", ".join(f"{generation}.{number}" if generation else str(number) for generation, number in unsure)
         which = f"attempt{'' if len(unsure) == 1 else 's'} {numbers} may have taken effect"
+        if known.view.ambiguity == Ambiguity.IDEMPOTENT:
+            return f"safe to run again: {AMBIGUITY_TEXT[Ambiguity.IDEMPOTENT]}"
+        why = "" if known.view.ambiguity is None else f" ({AMBIGUITY_TEXT[known.view.ambiguity]})"
         if webhook:
-            return f"{which}: check with the receiver, or rely on its deduplication by webhook-id"
-        return f"{which}: check what handler {known.view.handler} did, or rely on its deduplication by delivery ID"
+            return f"{which}: check with the receiver, or rely on its deduplication by webhook-id{why}"
+        return f"{which}: check what handler {known.view.handler} did, or rely on its deduplication by delivery ID{why}"
     if known.view.disposition == "leased":
         return "the running attempt may take effect"
     if webhook or not known.attempts:
@@ -239,7 +259,9 @@ def _dead(known: Known) -> Explanation:
         state += f"; a 410 Gone response disabled destination {known.target}"
     if view.effect == Verdict.APPLIED:
         why = f"although {known.target} processed it" if view.destination else "although it took effect"
-    elif view.effect == Verdict.IN_DOUBT:
+    elif last is not None and last.error and view.ambiguity != Ambiguity.NO_RESPONSE:
+        why = f"because handler {view.handler} raised {last.error}"
+    elif view.ambiguous and view.ambiguity != Ambiguity.ERROR_RESPONSE:
         why = f"but {known.target} may have processed it" if view.destination else "but it may have taken effect"
     else:
         why = f"because {known.target} {said(last.category, last.status)}" if last else "because it reached its max age"

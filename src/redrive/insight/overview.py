@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from redrive.domain.gates import Breaker, GateKind
+from redrive.domain.handlers import WEBHOOK
 from redrive.domain.ports import LIVE_US
 from redrive.domain.release import State
 from redrive.insight import destination_health as answered
@@ -249,6 +250,10 @@ class _Snapshot:
             doubted = _by_destination(search.count_dead(self.tx, replace(self.chosen, ambiguous=True)))
             applied = _by_destination(search.count_dead(self.tx, self.chosen, applied=True))
             found = [replace(one, in_doubt=doubted[one.destination], applied=applied[one.destination]) for one in found]
+            if doubted:
+                answered = replace(self.chosen, handler=WEBHOOK, ambiguous=True, response_lost=False)
+                errors = _by_destination(search.count_dead(self.tx, answered))
+                found = [replace(one, error_responses=errors[one.destination]) for one in found]
         # A longer history can show that one of the worst has recovered, which moves another up.
         rechecked: set[str] = set()
         while True:
@@ -265,7 +270,7 @@ class _Snapshot:
         if one.does < Does.BREAKER or one.answers is None:
             return one
         again = self._standing(one.destination, judged=True, deliveries=_HISTORY)
-        return replace(again, in_doubt=one.in_doubt, applied=one.applied)
+        return replace(again, in_doubt=one.in_doubt, applied=one.applied, error_responses=one.error_responses)
 
     def _standing(self, destination: str, *, judged: bool, deliveries: int = _SAMPLE) -> Standing:
         row, gate = self.rows.get(destination), self.gates.get(destination)

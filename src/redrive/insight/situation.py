@@ -95,6 +95,8 @@ class Standing(Record):
     """Number of dead letters that may have taken effect. None if there are too many to inspect."""
     applied: int = 0
     """Number of dead letters whose success was reported late. Also 0 if there are too many to inspect."""
+    error_responses: int = 0
+    """Number of those in ``in_doubt`` that received an error response and never lost a response."""
 
     @property
     def total(self) -> int:

@@ -77,7 +77,7 @@ class DeliveryView(Record):
     priority: int
     last_category: str | None
     ambiguous: bool
-    """Whether an attempt may have taken effect without that being confirmed or ruled out."""
+    """Whether an attempt may have taken effect without that being confirmed or ruled out. False if idempotent."""
     cancel_requested: bool
     deferrals: int
     """Number of times since the last attempt that the delivery was claimed and returned without using an attempt."""
@@ -99,7 +99,9 @@ class DeliveryView(Record):
     last_location: str | None = None
     """Where the application raised the last exception, such as ``shop/billing.py:42 in charge``."""
     ambiguity: str | None = None
-    """If ``ambiguous``, why: ``no_response``, ``error_response``, ``exception``, ``imported`` or ``idempotent``."""
+    """Why it is in doubt: ``no_response``, ``error_response``, ``exception``, ``imported`` or ``idempotent``."""
+    throttled: int = 0
+    """Number of requests in this generation that were throttled and so are not counted in ``attempt``."""
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
@@ -237,7 +239,7 @@ class DeadLetterView(Record):
     last_location: str | None = None
     """Where the application raised the last exception, such as ``shop/billing.py:42 in charge``."""
     ambiguity: str | None = None
-    """If ``ambiguous``, why: ``no_response``, ``error_response``, ``exception``, ``imported`` or ``idempotent``."""
+    """Why it is in doubt: ``no_response``, ``error_response``, ``exception``, ``imported`` or ``idempotent``."""
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
@@ -291,6 +293,32 @@ class DeadCount(Record):
     count: int
     oldest_at: int
     newest_at: int
+
+
+ABSENT: Final = "-"
+"""The filter value that selects deliveries without an exception class or location."""
+
+
+@dataclass(frozen=True, slots=True)
+class ErrorGroup(Record):
+    """The dead letters of one handler whose last attempt raised the same exception class at the same location."""
+
+    handler: str
+    error: str | None
+    """Name of the exception class, or None if there was none or the handler raised a signal such as ``Permanent``."""
+    location: str | None
+    count: int
+    oldest_at: int
+    newest_at: int
+    example: str
+    """Delivery ID of the newest dead letter."""
+    message: str | None
+    """The example's redacted exception message, if it was stored."""
+
+    @property
+    def filters(self) -> dict[str, str]:
+        """The ``DeadFilter`` arguments that select this group."""
+        return {"handler": self.handler, "error": self.error or ABSENT, "location": self.location or ABSENT}
 
 
 @dataclass(frozen=True, slots=True)

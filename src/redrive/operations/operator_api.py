@@ -19,7 +19,15 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.limits import admission
 from redrive.ledger.queries import legacy_cursors as old_cursors
 from redrive.ledger.queries import timeline as timelines
-from redrive.ledger.records import AttemptView, DeadCount, DeadLetterView, DeliveryView, StatusView, TimelineEntry
+from redrive.ledger.records import (
+    AttemptView,
+    DeadCount,
+    DeadLetterView,
+    DeliveryView,
+    ErrorGroup,
+    StatusView,
+    TimelineEntry,
+)
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tables.audit import append_audit
@@ -177,8 +185,25 @@ class Operations:
 
         return self._ledger.read_sync(query)
 
-    def payload(self, delivery_id: str) -> tuple[str, bytes]:
-        """Return a delivery's payload as (content type, bytes). Show it only when a user explicitly requests it."""
+    def payload(self, delivery_id: str, *, actor: str | None = None) -> tuple[str, bytes]:
+        """Return a delivery's payload as (content type, bytes).
+
+        Args:
+            delivery_id: Delivery ID.
+            actor: User who will see the payload. The user needs the operator role, and the read is recorded in the
+                audit log first. Omit it only when the application reads the payload for its own use.
+
+        Raises:
+            NotFound: The delivery does not exist, or the actor may not access it.
+            Forbidden: The actor lacks the operator role.
+        """
+        if actor is not None:
+            check_label(actor, "actor")
+            view = self.show(delivery_id, actor=actor)
+            permit(actor, Role.OPERATOR, "view payloads", view.tenant, event_type=view.event_type)
+            self._ledger.transact_sync(
+                lambda tx, now: append_audit(tx, now, actor, "delivery.payload_viewed", view.id, None, None, None)
+            )
 
         def query(tx: Tx) -> tuple[str, bytes]:
             seq = timelines.find(tx, delivery_id)
@@ -311,6 +336,14 @@ class Operations:
 
         chosen = filters or DeadFilter()
         return self._ledger.read_sync(lambda tx: search.count_dead(tx, chosen))
+
+    def dead_errors(self, filters: DeadFilter | None = None) -> Sequence[ErrorGroup]:
+        """Group the dead letters that :meth:`dead` would list by handler, exception class and location."""
+        from redrive.ledger.queries.error_groups import error_groups
+        from redrive.ledger.queries.filters import DeadFilter
+
+        chosen = filters or DeadFilter()
+        return self._ledger.read_sync(lambda tx: error_groups(tx, chosen))
 
     def destination_names(self) -> dict[str, str]:
         """Map destination IDs to names."""

@@ -189,7 +189,7 @@ def _preview(tx: Tx, selection: Selection, actor: str) -> Seen:
         for seq, letter in page:
             check_tenant(actor, letter)
             found[seq] = letter.number
-            named.append((letter.delivery, letter.generation, letter.effect == Verdict.IN_DOUBT))
+            named.append((letter.delivery, letter.generation, letter.ambiguous))
     if selection.deliveries and not found:
         why = Counter(why.value.replace("_", " ") for why, _ in not_dead(tx, selection, found))
         raise NotFound(

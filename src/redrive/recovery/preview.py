@@ -10,7 +10,7 @@ from typing import Any, Final, Self
 
 from redrive.domain.actor import Actor, sees, sees_all, tenants_of
 from redrive.domain.delivery import DeadLetterState, Disposition
-from redrive.domain.effect import Verdict
+from redrive.domain.effect import Ambiguity
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Category
 from redrive.domain.recovery import MAX_GENERATIONS, Facts, LeftOut, left_out
@@ -141,6 +141,8 @@ class Survey(Record):
     """(dead letter number, delivery seq, may have taken effect) for each eligible delivery, newest first."""
     died: tuple[Died, ...] = ()
     """Baselines used for the pre-flight checks."""
+    ambiguities: Mapping[str, int] = field(default_factory=dict)
+    """Number of eligible deliveries for each :class:`~redrive.domain.effect.Ambiguity`."""
 
     def without_change(self, *, restart_counts: bool) -> list[str]:
         """Return the destinations with no evidence of a change. ``restart_counts`` accepts a worker restart as one."""
@@ -258,6 +260,7 @@ class _PreviewBuilder:
         """The imported dead letters of the current page, by seq."""
         self.counts: dict[tuple[str, str], Counter[str]] = {}
         self.why: Counter[LeftOut] = Counter()
+        self.ambiguities: Counter[str] = Counter()
         self.tenants: dict[str, None] = {}
         self.event_types: dict[str, None] = {}
         self.causes: dict[str, None] = {}
@@ -354,6 +357,7 @@ class _PreviewBuilder:
             applied=tuple(self.applied),
             letters=tuple(self.letters),
             died=died,
+            ambiguities=dict(self.ambiguities),
         )
 
     def _add(self, seq: int, letter: DeadLetterView, returns: int, *, elsewhere: bool) -> None:
@@ -370,7 +374,7 @@ class _PreviewBuilder:
             disabled=registered is not None and not registered.enabled,
             paused=bool(self.board.over(letter.handler, letter.destination, letter.tenant)),
             served=not self.served or (letter.handler, letter.envelope_version) in self.served,
-            recognised=not runs_user_code(letter.handler),
+            recognised=not runs_user_code(letter.handler) or letter.ambiguity == Ambiguity.IDEMPOTENT,
         )
         imported = self.imported.get(seq)
         if imported is not None:
@@ -383,7 +387,9 @@ class _PreviewBuilder:
             if why is LeftOut.APPLIED and len(self.applied) < NAMED:
                 self.applied.append(letter.delivery)
             return
-        doubt = letter.effect == Verdict.IN_DOUBT
+        doubt = letter.ambiguous
+        if letter.ambiguity is not None:
+            self.ambiguities[str(letter.ambiguity)] += 1
         count["again"] += 1
         count["in_doubt"] += doubt
         self.letters.append((letter.number, seq, doubt))

@@ -16,7 +16,7 @@ from redrive.domain.delivery import DeadLetterState
 from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadFilter
-from redrive.ledger.records import DeadCount, DeadLetterView
+from redrive.ledger.records import DeadCount, DeadLetterView, ErrorGroup
 from redrive.recovery.preview import Selection
 
 
@@ -52,6 +52,11 @@ def list_dead_letters(caller: Caller, given: DeadWanted) -> Listed[DeadLetterVie
 def count_dead_letters(caller: Caller, given: DeadOnes) -> Listed[DeadCount]:
     """Count open dead letters by destination, cause and category, the most frequent first."""
     return Listed(caller.app.operations.dead_counts(dead_filter(caller, given)))
+
+
+def group_dead_letters(caller: Caller, given: DeadOnes) -> Listed[ErrorGroup]:
+    """Group open dead letters by handler, exception class and location, the most frequent first."""
+    return Listed(caller.app.operations.dead_errors(dead_filter(caller, given)))
 
 
 def selection(
@@ -150,6 +155,7 @@ def correct_delivery(caller: Caller, given: Correction) -> Corrected:
 ROUTES: Final = (
     Row("GET", "/dead-letters", list_dead_letters, Role.VIEWER),
     Row("GET", "/dead-letters/counts", count_dead_letters, Role.VIEWER),
+    Row("GET", "/dead-letters/errors", group_dead_letters, Role.VIEWER),
     Row("POST", "/dead-letters/discard/preview", preview_discard, Role.OPERATOR),
     Row("POST", "/dead-letters/discard", discard_dead_letters, Role.OPERATOR),
     Row("POST", "/deliveries/{delivery}/correct", correct_delivery, Role.OPERATOR),

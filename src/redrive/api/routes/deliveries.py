@@ -78,8 +78,8 @@ class Payload:
 
 
 def show_payload(caller: Caller, given: OneDelivery) -> Payload:
-    """Get the exact bytes of a delivery's payload."""
-    content_type, body = caller.app.operations.payload(given.delivery)
+    """Get the exact bytes of a delivery's payload. Each read is recorded in the audit log."""
+    content_type, body = caller.app.operations.payload(given.delivery, actor=caller.actor)
     return Payload(content_type, base64.b64encode(body).decode())
 
 

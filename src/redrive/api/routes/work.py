@@ -156,10 +156,13 @@ class RetryPolicy:
     jitter: Jitter | None = None
     retry_after_cap: Time = None
     on_unknown: OnUnknown | None = None
+    count_throttled: bool | None = None
 
     def over(self, base: Policy) -> Policy:
         """Return a copy of the retry policy ``base`` with the values given in this request applied."""
         given = {each.name: value for each in fields(self) if (value := getattr(self, each.name)) is not None}
+        if {each.name for each in fields(self)} - given.keys() == {"count_throttled"}:
+            given["count_throttled"] = False  # a complete policy omits this option when it is off
         try:
             return replace(base, **given)
         except ConfigError as exc:

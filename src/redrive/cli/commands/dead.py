@@ -82,7 +82,7 @@ def _table(session: Session, items: list[DeadLetterView], names: Mapping[str, st
             what = Text(item.delivery).append(f"\n{safe(route)}", style="dim")
             why = Text(item.cause, style="red").append(f"\n{safe(last_result(item))}", style="dim")
             stamp = Text(ago(item.died_at, now)).append(f"\n{utc(item.died_at)}", style="dim")
-            rows.append((what, why, item.effect.replace("_", " "), str(item.attempts), stamp))
+            rows.append((what, why, (item.ambiguity or item.effect).replace("_", " "), str(item.attempts), stamp))
         out.table(("DELIVERY", "CAUSE", "EFFECT", "TRIES", "FAILED"), rows, right=("TRIES",))
         return
     # Scripts read columns by position, so add new ones at the end.
@@ -158,9 +158,34 @@ def count(session: Session, options: dict[str, Any], deliveries: Ids = None) -> 
     ]
     session.out.table(("COUNT", "DESTINATION", "CAUSE", "LAST", "NEWEST"), rows, right=("COUNT",))
     session.out.note(f"{plural(total, 'dead letter')} in total; list them with: redrive dead list")
+    session.out.note("group them by exception with: redrive dead errors")
+    return 0
+
+
+def errors(session: Session, options: dict[str, Any], deliveries: Ids = None) -> int | None:
+    """Group open dead letters by handler, exception class and location, the most frequent first.
+
+    Example: redrive dead errors --handler invoice --since 3h
+    """
+    out, filters = session.out, dead_filter(session, options, deliveries)
+    found = session.operations.dead_errors(filters)
+    total = sum(item.count for item in found)
+    if not out.is_table:
+        out.records([item.as_dict() for item in found], {"total": total})
+    elif not found:
+        out.note(nothing(session, "dead letter", filters))
+    else:
+        now = session.now()
+        rows = [
+            (f"{item.count:,}", *item.filters.values(), ago(item.newest_at, now), item.message or "-") for item in found
+        ]
+        out.table(("COUNT", "HANDLER", "ERROR", "LOCATION", "NEWEST", "MESSAGE"), rows, right=("COUNT",))
+        out.note(f"{plural(total, 'dead letter')} in total; see one: redrive dead show {found[0].example}")
+        out.note("to list, replay or discard one group, pass its --handler, --error and --location")
     return 0
 
 
 command(group, "list", options=FILTERS)(list_)
 command(group, "show")(show)
 command(group, "count", options=FILTERS)(count)
+command(group, "errors", options=FILTERS)(errors)

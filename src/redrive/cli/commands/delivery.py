@@ -25,8 +25,8 @@ from redrive.cli.filters import (
 from redrive.cli.output import ago, safe, utc, when
 from redrive.cli.session import Session
 from redrive.cli.values import read_seconds
-from redrive.domain.effect import Verdict
-from redrive.insight.explanation import last_result
+from redrive.domain.effect import Ambiguity
+from redrive.insight.explanation import last_result, request_count
 from redrive.ledger.limits.pauses import Board
 from redrive.ledger.records import DeliveryView
 
@@ -77,7 +77,7 @@ def _table(session: Session, items: list[DeliveryView], names: Mapping[str, str]
             what = Text(item.id).append(f"\n{safe(_route(item, names))}", style="dim")
             moment = _moment(item)
             stamp = Text(f"{moment[0]} {ago(moment[1], now)}").append(f"\n{utc(moment[1])}", style="dim")
-            rows.append((what, state, f"{item.attempt}/{item.max_attempts}", stamp))
+            rows.append((what, state, f"{item.attempt}/{item.max_attempts}{request_count(item)}", stamp))
         out.table(("DELIVERY", "STATE", "TRIES", "WHEN"), rows)
         return
     # Scripts read columns by position, so add new ones at the end.
@@ -106,7 +106,8 @@ def _table(session: Session, items: list[DeliveryView], names: Mapping[str, str]
 
 def _last(view: DeliveryView) -> str:
     """Describe the last outcome, noting if a dead-lettered delivery may have taken effect."""
-    doubt = ", may have taken effect" if view.disposition == "dead" and view.effect == Verdict.IN_DOUBT else ""
+    warn = view.disposition == "dead" and view.ambiguous and view.ambiguity != Ambiguity.ERROR_RESPONSE
+    doubt = ", may have taken effect" if warn else ""
     return f"{last_result(view)}{doubt}" if view.last_category else ""
 
 
@@ -146,7 +147,7 @@ def _moment(view: DeliveryView) -> tuple[str, int]:
 def show(
     session: Session,
     delivery: Id,
-    payload: Annotated[bool, typer.Option("--payload", help="Print only the delivery's raw payload")] = False,
+    payload: Annotated[bool, typer.Option("--payload", help="Print only the raw payload; the read is audited")] = False,
 ) -> int | None:
     """Show a delivery's current state."""
     if payload:
@@ -171,12 +172,12 @@ def show(
         ("destination", names.get(view.destination, view.destination) or "-"),
         ("event" if view.event_id else "key", f"{view.event_type} {view.event_key}" if view.event_id else view.key),
         ("generation", str(view.generation)),
-        ("attempts", f"{view.attempt} of {view.max_attempts}"),
+        ("attempts", f"{view.attempt} of {view.max_attempts}{request_count(view)}"),
         ("accepted", when(view.first_queued_at, now)),
         ("due", when(view.available_at, now) if view.disposition == "waiting" else "-"),
         ("deadline", when(view.deadline_at, now)),
         ("last", last_result(view)),
-        ("effect", view.effect.replace("_", " ")),
+        ("effect", f"{view.effect}{f' ({view.ambiguity})' if view.ambiguity else ''}".replace("_", " ")),
         ("content type", view.content_type),
     ]
     session.out.facts(pairs)
@@ -188,7 +189,7 @@ def _payload(session: Session, delivery: str) -> None:
     import base64
     import sys
 
-    content_type, body = session.operations.payload(delivery)
+    content_type, body = session.operations.payload(delivery, actor=session.actor)
     if not session.out.is_table:
         session.out.document({"content_type": content_type, "payload_base64": base64.b64encode(body).decode()})
         return
@@ -277,7 +278,7 @@ def release(session: Session, delivery: Id, reason: Reason) -> int | None:
 
 
 command(group, "list", options=LIST_FILTERS)(list_)
-command(group, "show")(show)
+command(group, "show", settings=("actor",))(show)
 command(group, "timeline")(timeline)
 command(group, "hold", settings=("actor",))(hold)
 command(group, "release", settings=("actor",))(release)

@@ -13,11 +13,12 @@ from redrive.cli.commands.dead import Ids as Ids
 from redrive.cli.output import ago, plural, utc, when
 from redrive.cli.session import Session
 from redrive.domain.delivery import Cause
-from redrive.domain.effect import Verdict
+from redrive.domain.effect import Ambiguity, Verdict
 from redrive.domain.gates import Rate
 from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS, LeftOut
 from redrive.domain.release import CANARY, HALT_PERCENT, State
 from redrive.errors import InvalidInput
+from redrive.insight.explanation import AMBIGUITY_TEXT
 from redrive.ledger.records import span
 
 if TYPE_CHECKING:
@@ -56,6 +57,8 @@ _VERDICTS: Final[Mapping[str, str]] = {
     Verdict.NONE: "safe: it has not taken effect",
     Verdict.IN_DOUBT: "in doubt: it may have taken effect",
     Verdict.APPLIED: "applied: it took effect",
+    Ambiguity.IDEMPOTENT: "safe: the handler is idempotent",
+    Ambiguity.ERROR_RESPONSE: "in doubt: the receiver returned an error",
 }
 SELECTION: Final[Mapping[str, Any]] = {name: option for name, option in FILTERS.items() if name != "state"}
 COUNTS: Final = ("MATCH", "LEFT OUT", "GO AGAIN", "IN DOUBT")
@@ -177,11 +180,14 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
     safe = sum(group.in_doubt for group in found.groups if group.recognised)
     if Cause.IMPORTED in found.causes:
         out.note(f"in doubt: {found.in_doubt - safe:,} may have taken effect, so they may be processed twice")
-    elif found.in_doubt > safe:
+    elif unsafe := found.in_doubt - max(safe, found.ambiguities.get(Ambiguity.ERROR_RESPONSE, 0)):
         out.note(
-            f"unknown outcome: {found.in_doubt - safe:,} may have taken effect; receivers that do not deduplicate by "
+            f"unknown outcome: {unsafe:,} may have taken effect; receivers that do not deduplicate by "
             "webhook-id may process these twice"
         )
+    for kind in Ambiguity:
+        if count := found.ambiguities.get(kind):
+            out.note(f"{kind.replace('_', ' ')}: {count:,}; {AMBIGUITY_TEXT[kind]}")
     if safe:
         out.note(f"safe: {safe:,} may have taken effect, but their receivers have detected duplicates before")
     for why, count in found.left_out.items():
@@ -208,7 +214,7 @@ def show_sample(session: Session, deliveries: Sequence[str], planned_at: int | N
             names.get(letter.destination, letter.destination) or letter.handler,
             letter.category,
             when(letter.died_at, now),
-            _VERDICTS[letter.effect],
+            _VERDICTS.get(letter.ambiguity or "", _VERDICTS[letter.effect]),
         )
         for letter in sorted(latest.values(), key=lambda letter: -letter.number)
     ]

@@ -12,14 +12,13 @@ from starlette.responses import RedirectResponse, Response
 
 from redrive.console import filters as choosing
 from redrive.console.filters import CATEGORIES, DOUBTS, WINDOWS
-from redrive.console.formatting import DISPOSITIONS, Sign
+from redrive.console.formatting import AMBIGUITIES, DISPOSITIONS, Sign
 from redrive.console.request_context import Visit
 from redrive.domain.delivery import Disposition
-from redrive.domain.effect import Verdict
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.bounded_queries import Glance
-from redrive.insight.explanation import last_result
+from redrive.insight.explanation import last_result, request_count
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.records import NONE, Count, DeadLetterView, DeliveryView
 
@@ -61,7 +60,7 @@ class Line(NamedTuple):
     scope: str | None
     attempts: str
     reason: str | None
-    in_doubt: bool
+    ambiguity: Sign | None
     word: str
     """Label for the time in ``at``, such as ``accepted`` or ``due``."""
     at: int
@@ -296,7 +295,7 @@ def _letter(visit: Visit, one: DeadLetterView) -> Line:
         scope=one.scope,
         attempts=str(one.attempts),
         reason=last_result(one),
-        in_doubt=one.effect == Verdict.IN_DOUBT,
+        ambiguity=AMBIGUITIES.get(one.ambiguity),
         word="failed",
         at=one.died_at,
         listed_at=one.died_at,
@@ -316,9 +315,9 @@ def _delivery(visit: Visit, one: DeliveryView) -> Line:
         what=one.event_type or one.handler,
         to=visit.called(one.destination),
         scope=one.scope,
-        attempts=f"{one.attempt} of {one.max_attempts}",
+        attempts=f"{one.attempt} of {one.max_attempts}{request_count(one)}",
         reason=None if one.last_category is None else last_result(one),
-        in_doubt=one.effect == Verdict.IN_DOUBT,
+        ambiguity=AMBIGUITIES.get(one.ambiguity),
         word=word,
         at=at,
         listed_at=one.first_queued_at,

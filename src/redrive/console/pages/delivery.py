@@ -7,20 +7,22 @@ from typing import Final, NamedTuple
 
 from starlette.responses import JSONResponse, Response
 
-from redrive.console.formatting import ago, clock, dated, lasting, sentence
+from redrive.console.formatting import AMBIGUITIES, Sign, ago, clock, dated, lasting, sentence
 from redrive.console.pages.home import Headline
 from redrive.console.request_context import Visit
-from redrive.domain.effect import Verdict
+from redrive.domain.effect import Ambiguity, ambiguity_of
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.recovery import Facts, LeftOut, left_out
 from redrive.domain.values import check_reason
-from redrive.insight.explanation import Explanation
-from redrive.ledger.queries.ambiguity import effect_of
-from redrive.ledger.records import DeliveryView, TimelineEntry
+from redrive.insight.explanation import AMBIGUITY_TEXT, Explanation, request_count
+from redrive.ledger.queries.ambiguity import as_tried, effect_of
+from redrive.ledger.records import ABSENT, AttemptView, DeliveryView, TimelineEntry
 from redrive.recovery.preview import Selection
 
 _MIN_GAP_US: Final = 60_000_000
 """Minimum time spent as a dead letter that the timeline shows as a gap."""
+_MAX_PAYLOAD: Final = 256 * 1024
+"""Maximum bytes of a payload that the console displays."""
 _SIGNS: Final = {
     **dict.fromkeys(("paused", "held"), ("pause", "warn")),
     **dict.fromkeys(("breaker_open", "breaker_half_open"), ("breaker", "warn")),
@@ -74,10 +76,31 @@ def show(visit: Visit) -> Response:
         policy=policy,
         size=operations.payload_size(view.id),
         attempts=attempts,
-        unsure=set(effect_of(attempts, entries).open),
+        badges=_badges(view, attempts, entries),
+        risk=AMBIGUITY_TEXT.get(view.ambiguity or ""),
+        requests=request_count(view),
+        absent=ABSENT,
         repeats=repeats,
         items=list(items(view, entries, visit.now)),
     )
+
+
+def _badges(view: DeliveryView, attempts: Sequence[AttemptView], entries: Sequence[TimelineEntry]) -> dict[str, Sign]:
+    """Return a badge for each attempt that may have taken effect, by attempt ID."""
+    unsure = set(effect_of(attempts, entries).open)
+    return {
+        one.id: AMBIGUITIES[reason if view.ambiguous else Ambiguity.IDEMPOTENT]
+        for one in attempts
+        if (one.generation, one.number) in unsure and (reason := ambiguity_of([as_tried(one)]))
+    }
+
+
+def payload(visit: Visit) -> Response:
+    """Show the delivery's payload. This is a POST, so that a prefetch or refresh cannot create an audit entry."""
+    view, _ = _form_target(visit)
+    _, body = visit.app.operations.payload(view.id, actor=visit.actor)
+    text = body[:_MAX_PAYLOAD].decode(errors="backslashreplace")
+    return visit.page("payload.html", "deliveries", "Payload", view=view, text=text, size=len(body), limit=_MAX_PAYLOAD)
 
 
 def download(visit: Visit) -> Response:
@@ -95,7 +118,7 @@ def may(view: DeliveryView, policy: Policy, repeats: int) -> str:
     kept = left_out(Facts(view.effect, 0), policy)
     if kept is LeftOut.APPLIED:
         return "no"
-    doubted = view.effect == Verdict.IN_DOUBT and policy.on_unknown is not OnUnknown.CONFIRM and not repeats
+    doubted = view.ambiguous and policy.on_unknown is not OnUnknown.CONFIRM and not repeats
     return "ask" if doubted or kept is LeftOut.IN_DOUBT else "yes"
 
 

@@ -240,7 +240,7 @@ def _plan(
         query=query,
         defaults={"rate": RATE.tokens, "canary": CANARY, "halt": f"{HALT_PERCENT}%", "attempts": ATTEMPTS},
         left_out=[(count, *LEFT_OUT.get(why, (why, ""))) for why, count in found.left_out.items()],
-        checks=[twice(visit, found.groups, looked_at or visit.now), *checks(visit, found, second)],
+        checks=[twice(visit, found.groups, looked_at or visit.now, found.ambiguities), *checks(visit, found, second)],
         windows=WINDOWS,
         doubts=DOUBTS,
         more_fields=choosing.more_fields(),

@@ -75,7 +75,12 @@ def show(visit: Visit) -> Response:
         approver=visit.may(Role.APPROVER),
         left_out=[(count, *LEFT_OUT.get(why, (why, ""))) for why, count in view.shown.get("left_out", {}).items()],
         changes=changes,
-        twice=twice(visit, [Group(**one) for one in view.shown.get("groups", ())], view.created_at),
+        twice=twice(
+            visit,
+            [Group(**one) for one in view.shown.get("groups", ())],
+            view.created_at,
+            view.shown.get("ambiguities", {}),
+        ),
         reasons=reasons,
         rest=view.progress.to_go + sum(one.count for one in reasons if one.why in _STILL_DEAD),
         again=choosing.as_query(visit, view),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from starlette.responses import Response
@@ -10,7 +10,9 @@ from starlette.responses import Response
 from redrive.console.charts import portions
 from redrive.console.formatting import AWAITS, REDRIVES, Sign, dated, plural, sentence
 from redrive.console.request_context import Visit
+from redrive.domain.effect import Ambiguity
 from redrive.domain.release import State
+from redrive.insight.explanation import AMBIGUITY_TEXT
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.evidence import ORIGIN_DEPTH
 from redrive.recovery.preview import Group, Survey
@@ -58,19 +60,26 @@ def sign(view: RedriveView, now: int) -> Sign:
     return AWAITS if view.awaits_approval and standing is State.PLANNED else REDRIVES[standing]
 
 
-def twice(visit: Visit, groups: Iterable[Group], seen_at: int) -> Check:
+def twice(visit: Visit, groups: Iterable[Group], seen_at: int, ambiguities: Mapping[str, int]) -> Check:
     """Check whether the replay could cause duplicate effects. ``seen_at`` is the time of the preview."""
     doubted = [group for group in groups if group.in_doubt]
     in_doubt, many = {group.destination for group in doubted}, sum(group.in_doubt for group in doubted)
+    if not many and Ambiguity.IDEMPOTENT in ambiguities:
+        return Check("yes", "ok", "Safe to run again", sentence(AMBIGUITY_TEXT[Ambiguity.IDEMPOTENT]))
     if not many:
         return Check("yes", "ok", "No earlier side effects", "No previous attempt took effect")
     to, repeats = visit.several(in_doubt), [visit.repeats(one, seen_at) for one in list(in_doubt)[:_MAX_CHECKED]]
     if all(group.recognised for group in doubted) and len(repeats) == len(in_doubt) and all(repeats):
         told = f"{many:,} may have taken effect, but {to} deduplicates by ID (duplicates reported: {sum(repeats):,})"
         return Check("yes", "ok", "Receiver deduplicates", told)
+    errors, lower_risk = ambiguities.get(Ambiguity.ERROR_RESPONSE, 0), AMBIGUITY_TEXT[Ambiguity.ERROR_RESPONSE]
+    if errors == many:
+        return Check("unsure", "off", f"{many:,} failed with an error response", sentence(lower_risk))
     told = f"Earlier attempts may have taken effect, and there is no evidence of deduplication by {to}"
     told += ". Check for side effects first, or exclude these deliveries"
-    return Check("unsure", "warn", f"{many:,} may be processed twice", told)
+    if errors:
+        told += f". For {errors:,} more, {lower_risk}"
+    return Check("unsure", "warn", f"{many - errors:,} may be processed twice", told)
 
 
 def checks(visit: Visit, found: Survey, second: bool) -> Iterator[Check]:

@@ -100,6 +100,7 @@ def _shown(settings: DestinationSettings) -> dict[str, str]:
         "max_attempts": str(policy.max_attempts),
         **{name: _time(getattr(policy, name)) for name in _TIMES},
         "on_unknown": policy.on_unknown.value,
+        "count_throttled": "yes" if policy.count_throttled else "no",
         "total": _time(round(settings.timeouts.total * 1_000_000)),
     }
 
@@ -149,6 +150,10 @@ def _read(settings: DestinationSettings, visit: Visit) -> DestinationSettings:
         if given["on_unknown"] not in set(OnUnknown):
             raise InvalidInput(f"on_unknown must be one of: {', '.join(OnUnknown)}", param="on_unknown")
         policy["on_unknown"] = OnUnknown(given["on_unknown"])
+    if "count_throttled" in given:
+        if given["count_throttled"] not in ("yes", "no"):
+            raise InvalidInput("count_throttled must be yes or no", param="count_throttled")
+        policy["count_throttled"] = given["count_throttled"] == "yes"
     if policy:
         changes["policy"] = _policy(settings.policy, policy)
     return replace(settings, **changes)

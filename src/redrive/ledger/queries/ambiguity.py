@@ -12,7 +12,6 @@ from redrive.domain.effect import Ambiguity, Effect, Tried, Verdict, ambiguity_o
 from redrive.domain.outcome import SUCCESS, Flag
 from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, TimelineEntry
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import idempotent_handlers
 from redrive.ledger.tx import Row, Tx
 
 View = TypeVar("View", DeliveryView, DeadLetterView)
@@ -29,16 +28,12 @@ class Judgement(NamedTuple):
 
     rows: list[Row]
     verdict: Verdict
-    imported: bool
+    ambiguity: Ambiguity | None
 
-    def ambiguity(self, first_worker: int | None) -> Ambiguity | None:
-        """Return why the verdict is in doubt, given the first worker that declared the handler idempotent."""
-        if self.verdict is not Verdict.IN_DOUBT:
-            return None
-        tried = (
-            Tried._make((*row[1:7], first_worker is not None and (row[9] or 0) >= first_worker)) for row in self.rows
-        )
-        return ambiguity_of(tried, imported=self.imported)
+    @property
+    def ambiguous(self) -> bool:
+        """Whether another attempt could duplicate an unconfirmed effect."""
+        return self.ambiguity not in (None, Ambiguity.IDEMPOTENT)
 
 
 def verdicts(tx: Tx, seqs: Sequence[int]) -> dict[int, Judgement]:
@@ -48,14 +43,14 @@ def verdicts(tx: Tx, seqs: Sequence[int]) -> dict[int, Judgement]:
     noted = tx.rows(sql("reported_late"), wanted)
     reported = {seq for seq, kind in noted if kind in REPORTS}
     imported = {seq for seq, kind in noted if kind == IMPORTED}
-    return {
-        seq: Judgement(
-            rows,
-            judge((Tried(*row[1:7]) for row in rows), reported=seq in reported, imported=seq in imported).verdict,
-            seq in imported,
-        )
-        for seq, rows in ((seq, tried.get(seq, [])) for seq in seqs)
-    }
+    found = {}
+    for seq in seqs:
+        rows = tried.get(seq, [])
+        attempts = [Tried._make(row[1:8]) for row in rows]
+        verdict = judge(attempts, reported=seq in reported, imported=seq in imported).verdict
+        ambiguity = ambiguity_of(attempts, imported=seq in imported) if verdict is Verdict.IN_DOUBT else None
+        found[seq] = Judgement(rows, verdict, ambiguity)
+    return found
 
 
 def judged(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
@@ -63,31 +58,29 @@ def judged(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
     if not found:
         return []
     known_of = verdicts(tx, [seq for seq, _ in found])
-    first_workers = idempotent_handlers.first_workers(tx)
     views = []
     for seq, view in found:
-        rows, verdict, _ = known_of[seq]
+        rows, verdict, ambiguity = known_of[seq]
         category = view.last_category if isinstance(view, DeliveryView) else view.category
-        last = next((row for row in reversed(rows) if row[1] <= view.generation), None)
+        last: Row | None = next((row for row in reversed(rows) if row[1] <= view.generation), None)
         # A different category means that the delivery was deferred after its last attempt.
-        result = last[6:9] if last is not None and last[4] == category else (None, None, None)
-        known = (
-            verdict,
-            verdict is Verdict.IN_DOUBT,
-            known_of[seq].ambiguity(first_workers.get(view.handler)),
-            *result,
-        )
+        result: Row = (last[6], *last[8:]) if last is not None and last[4] == category else (None, None, None)
+        known = (verdict, known_of[seq].ambiguous, ambiguity, *result)
         for name, value in zip(_DERIVED, known, strict=True):
             object.__setattr__(view, name, value)  # the view is not shared yet, and copying would dominate the cost
+        if isinstance(view, DeliveryView):
+            throttled = sum(1 for row in rows if row[1] == view.generation and row[5] & Flag.TOLD_TO_WAIT.value)
+            object.__setattr__(view, "throttled", throttled)
         views.append(view)
     return views
 
 
+def as_tried(a: AttemptView) -> Tried:
+    """Return the fields of an attempt that determine its effect."""
+    return Tried(a.generation, a.number, a.outcome, a.category, sum(Flag[word.upper()] for word in a.flags), a.status)
+
+
 def effect_of(attempts: Iterable[AttemptView], entries: Iterable[TimelineEntry]) -> Effect:
     """Determine from a delivery's attempts and timeline whether it may have taken effect."""
-    tried = [
-        Tried(a.generation, a.number, a.outcome, a.category, sum(Flag[word.upper()] for word in a.flags), a.status)
-        for a in attempts
-    ]
     kinds = {entry.kind for entry in entries}
-    return judge(tried, reported=not kinds.isdisjoint(REPORTS), imported=IMPORTED in kinds)
+    return judge(map(as_tried, attempts), reported=not kinds.isdisjoint(REPORTS), imported=IMPORTED in kinds)

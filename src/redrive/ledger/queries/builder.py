@@ -24,6 +24,7 @@ from redrive.ledger.queries.filters import (
     brought_back,
     equal,
     exists,
+    failed_with,
     in_doubt,
     keys_between,
     last_attempt,
@@ -145,6 +146,7 @@ def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None) -> _Wanted | No
     states, events = equal(s, filters, ("generation",)), list[Clause]()
     if filters.status is not None:
         states.append(last_attempt(s.seq, attempt.c.status == filters.status))
+    states += failed_with(s, filters)
     if filters.ambiguous is not None:
         doubtful = in_doubt(s.seq)
         states.append(doubtful if filters.ambiguous else ~doubtful)

@@ -56,6 +56,12 @@ class _KeywordFilters:
     dead_since: int | None = None
     dead_until: int | None = None
     """Exclusive upper bound on the time of dead-lettering. ``dead_since`` is the inclusive lower bound."""
+    error: str | None = None
+    """Exception class of the last attempt, such as ``KeyError``, or ``-`` for none."""
+    location: str | None = None
+    """Where the last attempt raised: ``FILE``, ``FILE:LINE``, ``FILE:LINE in FUNCTION``, or ``-`` for none."""
+    response_lost: bool | None = None
+    """Whether the delivery is ambiguous because an attempt's result was lost, as opposed to a reported failure."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -178,9 +184,14 @@ PARAMETERS: Final = (
     Parameter("event_id", "Event ID", "Filter by the event ID that the publisher supplied"),
     Parameter("key", "Idempotency key", "Filter by idempotency key"),
     Parameter("category", "Last error", "Filter by the last outcome category, such as handler_error", Category),
+    Parameter("error", "Exception class", "Filter by the last exception class, such as KeyError; - selects none"),
+    Parameter("location", "Location", "Filter by the last exception's FILE or FILE:LINE; - selects none"),
     Parameter("status", "HTTP status", "Filter by the last HTTP status, such as 404", int, maximum=999),
     Parameter("cause", "Cause", f"Filter by the reason for dead-lettering: {', '.join(Cause)}", Cause),
     Parameter("ambiguous", "Outcome", "Filter by whether an attempt may have taken effect without confirmation", bool),
+    Parameter(
+        "response_lost", "Response lost", "Filter by whether an attempt's result was lost, as in a timeout", bool
+    ),
     Parameter("generation", "Earlier replays", "Filter by the number of earlier replays", int),
     Parameter("redrive", "Replay ID", "Only deliveries sent by this replay (rdr_...)"),
     Parameter("since", "Since", "Only deliveries {time} at or after this time", datetime),

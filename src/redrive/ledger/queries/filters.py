@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 
-from redrive.domain.effect import TELLING, UNSURE_STATUSES
+from redrive.domain.effect import GATEWAY_STATUSES, TELLING, UNSURE_STATUSES
 from redrive.domain.outcome import SUCCESS, Category, Flag, OutcomeKind
 from redrive.ledger.queries import schema
 from redrive.ledger.queries.ambiguity import IMPORTED, REPORTS
@@ -15,6 +15,7 @@ from redrive.ledger.queries.criteria import AuditFilter as AuditFilter
 from redrive.ledger.queries.criteria import DeadFilter as DeadFilter
 from redrive.ledger.queries.criteria import DeliveryFilter as DeliveryFilter
 from redrive.ledger.queries.schema import attempt, compiled, transition
+from redrive.ledger.records import ABSENT
 from redrive.ledger.tables.audit import CLOCK, CLOCK_REPAIRED
 from redrive.ledger.tx import Row, Tx
 
@@ -26,6 +27,8 @@ _ORDER_SKEW_US: Final = 600_000_000
 A transaction can wait for locks between reading the clock and allocating keys, but no statement runs over a minute.
 """
 HIGHEST: Final = 2**63 - 1
+ERROR: Final = sa.case((attempt.c.status.is_(None), attempt.c.excerpt))
+"""An attempt's exception class, which shares a column with the response excerpt."""
 
 
 def equal(columns: Any, filters: object, names: Sequence[str]) -> list[Clause]:
@@ -44,20 +47,29 @@ def of_types(tx: Tx, event_type: sa.ColumnElement[Any], filters: DeadFilter | De
     return clauses
 
 
-def in_doubt(seq: sa.ColumnElement[Any]) -> sa.ColumnElement[bool]:
-    """Build a condition that a delivery's outcome is ambiguous. Mirrors ``redrive.domain.effect.judge``."""
+def in_doubt(seq: sa.ColumnElement[Any], *, lost_only: bool = False) -> sa.ColumnElement[bool]:
+    """Build a condition that a delivery's outcome is ambiguous. Mirrors ``Judgement.ambiguous``.
+
+    With ``lost_only``, match only ``Ambiguity.NO_RESPONSE``.
+    """
     one, later = attempt.alias("one"), attempt.alias("later")
     ruled_out = exists(later, later.c.seq == one.c.seq, later.c.fence > one.c.fence, _has(later, Flag.RULED_OUT))
+    lost = sa.or_(
+        one.c.outcome == OutcomeKind.UNKNOWN.value, one.c.status.in_(sorted(GATEWAY_STATUSES)), _has(one, TELLING)
+    )
     may_have_acted = sa.or_(
-        one.c.outcome == OutcomeKind.UNKNOWN.value,
+        lost,
         sa.and_(one.c.outcome == OutcomeKind.RETRYABLE.value, one.c.category == Category.HANDLER_ERROR.value),
-        one.c.status.in_(sorted(UNSURE_STATUSES)),
-        _has(one, TELLING),
+        one.c.status.in_(sorted(UNSURE_STATUSES - GATEWAY_STATUSES)),
     )
-    doubts = sa.union_all(
-        _one(one, one.c.seq == seq, may_have_acted, ~ruled_out),
-        _one(transition, transition.c.seq == seq, transition.c.kind == IMPORTED),
+    d, declared = schema.delivery.alias("owner"), schema.idempotent_handler
+    handler = sa.select(d.c.handler).where(d.c.seq == one.c.seq).correlate_except(d).scalar_subquery()
+    idempotent = exists(
+        declared, one.c.status.is_(None), declared.c.first_worker <= one.c.worker, declared.c.handler == handler
     )
+    attempts = _one(one, one.c.seq == seq, lost if lost_only else may_have_acted, ~ruled_out, ~idempotent)
+    imported = _one(transition, transition.c.seq == seq, transition.c.kind == IMPORTED)
+    doubts = attempts if lost_only else sa.union_all(attempts, imported)
     return sa.and_(doubts.exists(), *(~success.exists() for success in _successes(seq)))
 
 
@@ -122,6 +134,33 @@ def last_attempt(seq: sa.ColumnElement[Any], *clauses: Clause) -> Clause:
     later = attempt.alias("later")
     superseded = exists(later, later.c.seq == attempt.c.seq, later.c.fence > attempt.c.fence)
     return exists(attempt, attempt.c.seq == seq, *clauses, ~superseded)
+
+
+def latest(value: sa.ColumnElement[Any], owner: Any) -> sa.ScalarSelect[Any]:
+    """Select a value from a delivery's last attempt with one index lookup, or NULL if it has no attempt.
+
+    ``owner`` has the columns ``seq`` and ``generation``. Attempts of later generations are ignored.
+    """
+    a = attempt.c
+    attempts = sa.select(value).where(a.seq == owner.seq, a.generation <= owner.generation)
+    return attempts.order_by(a.fence.desc()).limit(1).correlate_except(attempt).scalar_subquery()
+
+
+def failed_with(owner: Any, filters: DeadFilter | DeliveryFilter) -> list[Clause]:
+    """Return the clauses for ``error``, ``location`` and ``response_lost``. See :func:`latest` for ``owner``."""
+    clauses: list[Clause] = []
+    if filters.response_lost is not None:
+        lost = in_doubt(owner.seq, lost_only=True)
+        clauses.append(lost if filters.response_lost else ~lost)
+    if filters.error is not None:
+        clauses.append(sa.func.coalesce(latest(ERROR, owner), ABSENT) == filters.error)
+    if filters.location == ABSENT:
+        clauses.append(latest(attempt.c.location, owner).is_(None))
+    elif filters.location is not None:
+        # Include the separator, so that line 4 does not match line 42.
+        prefix = filters.location + (" " if ":" in filters.location else ":")
+        clauses.append(latest(sa.func.substr(attempt.c.location + " ", 1, len(prefix)), owner) == prefix)
+    return clauses
 
 
 def walk(columns: Sequence[sa.ColumnElement[Any]], values: Sequence[str], low: int | None, high: int | None) -> Clause:

@@ -43,7 +43,10 @@ dead_letter: Final = _table(
     "dead_letter seq generation attempts first_at last_at ambiguous policy_version died_at",
     "state handler tenant scope destination cause category",
 )
-attempt: Final = _table("attempt", "seq fence generation ended_at status flags", "outcome category")
+attempt: Final = _table(
+    "attempt", "seq fence generation worker ended_at status flags", "outcome category excerpt location message"
+)
+idempotent_handler: Final = _table("idempotent_handler", "first_worker", "handler")
 transition: Final = _table("transition", "seq", "kind")
 audit: Final = _table("audit", "audit at", "actor role source action target reason before after", "digest")
 destination: Final = _table("destination", "", "destination_id name")

@@ -29,6 +29,7 @@ from redrive.ledger.queries.filters import (
     brought_back,
     equal,
     exists,
+    failed_with,
     in_doubt,
     keys_between,
     of_types,
@@ -142,8 +143,7 @@ def glance_count(tx: Tx, filters: DeadFilter, most: int) -> Count:
     """Count matching dead letters up to ``most``. The ``ambiguous`` filter checks only the newest ``most`` matches."""
     steady(tx)
     chosen = replace(filters, ambiguous=None)
-    root = _root(tx, filters)
-    some = sa.select(dead_letter.c.seq).select_from(root).where(*_dead_clauses(tx, chosen))
+    some = select_dead(tx, chosen, dead_letter.c.seq)
     if filters.ambiguous is None:
         count = tx.rows(*compiled(tx, sa.select(sa.func.count()).select_from(some.limit(most + 1).subquery())))[0][0]
         return Count(min(count, most), count > most)
@@ -281,6 +281,7 @@ def _dead_clauses(tx: Tx, filters: DeadFilter, *, counted: bool = False) -> list
         a = attempt.c
         last = (a.seq == c.seq, a.generation == c.generation, a.ended_at == c.last_at, a.status == filters.status)
         clauses.append(sa.exists().where(*last))
+    clauses += failed_with(c, filters)
     if filters.ambiguous is not None:
         doubtful = in_doubt(c.seq)
         clauses.append(doubtful if filters.ambiguous else ~doubtful)
@@ -355,6 +356,11 @@ def _root(tx: Tx, filters: DeadFilter) -> sa.FromClause:
     """Return the FROM clause for dead letters, joining events only if a filter needs them."""
     of_any = filters.event_type is None and filters.event_types is None
     return dead_letter if of_any else _with_event(tx, filters)[0]
+
+
+def select_dead(tx: Tx, filters: DeadFilter, *columns: sa.ColumnElement[Any]) -> Select:
+    """Build an unordered query for columns of the matching dead letters."""
+    return sa.select(*columns).select_from(_root(tx, filters)).where(*_dead_clauses(tx, filters))
 
 
 def dead_statement(tx: Tx, filters: DeadFilter, before: int | None, limit: int) -> Select:

@@ -6,10 +6,11 @@ its ``generation``. A replay adds a generation and leaves earlier ones unchanged
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Any, Final
 
 from redrive.domain.delivery import Disposition
-from redrive.domain.effect import Verdict
+from redrive.domain.effect import Ambiguity, Verdict
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.outcome import Category
@@ -81,14 +82,24 @@ def timeline(tx: Tx, seq: int, *, counted: bool = True) -> list[TimelineEntry]:
     return _Timeline(tx, seq, counted=counted).entries()
 
 
-def result_text(category: str, status: int | None, error: str | None) -> str:
-    """Format an attempt's result: ``http_5xx, 503`` or ``handler_error (KeyError)``."""
-    return category + ("" if status is None else f", {status}") + ("" if error is None else f" ({error})")
+def result_text(category: str, status: int | None, error: str | None, location: str | None = None) -> str:
+    """Format an attempt's result: ``http_5xx, 503`` or ``handler_error (KeyError) at jobs.py:42 in charge``."""
+    text = category + ("" if status is None else f", {status}") + ("" if error is None else f" ({error})")
+    return text if location is None else f"{text} at {location}"
+
+
+def quoted_text(attempt: AttemptView) -> str:
+    """Format an attempt's stored response excerpt or exception message as a suffix, which may be empty."""
+    if attempt.excerpt is not None:
+        return f'; response: "{attempt.excerpt}"'
+    return "" if attempt.message is None else f'; message: "{attempt.message}"'
 
 
 class _Timeline:
     def __init__(self, tx: Tx, seq: int, *, counted: bool) -> None:
         self.tx, self.seq, self.counted = tx, seq, counted
+        self.requests = Counter[int]()
+        """Attempts listed so far in each generation, including throttled ones."""
         self.now = tx.rows(sql("clock_read"))[0][0]
         self.view = show(tx, seq)
         self.attempts = attempts(tx, seq)
@@ -183,17 +194,19 @@ class _Timeline:
 
     def _attempt(self, a: AttemptView) -> None:
         budget = self.budgets.get(a.generation, self.view.max_attempts)
-        what = f"attempt {a.number} of {budget}"
+        self.requests[a.generation] += 1
+        request = self.requests[a.generation]
+        what = f"attempt {a.number} of {budget}" + (f" (request {request})" if request > a.number else "")
         by = f" by {a.worker}" if a.worker else ""
         common = {"generation": a.generation, "fence": a.fence, "number": a.number}
         self.add(a.started_at, "reserved", f"{what} started{by}", rank=0, attempt=a.id, worker=a.worker, **common)
         notes = [_FLAG_TEXT.get(flag, flag) for flag in a.flags]
         said = f" ({', '.join(notes)})" if notes else ""
-        detail = result_text(a.category, a.status, a.error)
+        detail = result_text(a.category, a.status, a.error, a.location)
         self.add(
             a.ended_at,
             "attempt",
-            f"{what} ended {a.outcome}: {detail}, after {span(a.duration_us)}{said}",
+            f"{what} ended {a.outcome}: {detail}, after {span(a.duration_us)}{said}{quoted_text(a)}",
             rank=2,
             attempt=a.id,
             outcome=a.outcome,
@@ -204,6 +217,8 @@ class _Timeline:
             flags=list(a.flags) or None,
             excerpt=a.excerpt,
             error=a.error,
+            location=a.location,
+            message=a.message,
             **common,
         )
         if a.next_at is not None:
@@ -377,6 +392,7 @@ class _Timeline:
         number, generation, state, cause, category, count, died_at, _ = row
         known = effect_of([a for a in self.attempts if a.generation <= generation], ())
         ambiguous = known.verdict is Verdict.IN_DOUBT or any(entry[2] == IMPORTED for entry in self.transitions)
+        ambiguous &= self.view.ambiguity != Ambiguity.IDEMPOTENT
         unsure = "; it may still have taken effect" if ambiguous else ""
         gone = category == Category.GONE and bool(self.tx.rows(sql("destination_gone"), (self.view.destination,))[0][0])
         disabled = "; 410 Gone disabled its destination" if gone else ""

@@ -64,17 +64,23 @@ WHERE a.seq = ?1
 ORDER BY a.fence
 
 -- name: tried (postgres)
--- The attempts of several deliveries: seq, the fields of domain.effect.Tried, exception class, location and worker.
+-- The attempts of several deliveries: seq, the fields of domain.effect.Tried, the exception class and its location.
 -- $1 JSON array of seqs
 SELECT a.seq, a.generation, a.number, a.outcome, a.category, a.flags, a.status,
-       CASE WHEN a.status IS NULL THEN a.excerpt END, a.location, a.worker
+       EXISTS (SELECT 1 FROM {schema}.idempotent_handler h
+               WHERE a.status IS NULL AND h.first_worker <= a.worker
+                 AND h.handler = (SELECT d.handler FROM {schema}.delivery d WHERE d.seq = a.seq)),
+       CASE WHEN a.status IS NULL THEN a.excerpt END, a.location
 FROM json_array_elements_text($1::text::json) AS j (seq)
 CROSS JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = j.seq::bigint OFFSET 0) AS a
 ORDER BY a.seq, a.fence
 
 -- name: tried (sqlite)
 SELECT a.seq, a.generation, a.number, a.outcome, a.category, a.flags, a.status,
-       CASE WHEN a.status IS NULL THEN a.excerpt END, a.location, a.worker
+       EXISTS (SELECT 1 FROM idempotent_handler h
+               WHERE a.status IS NULL AND h.first_worker <= a.worker
+                 AND h.handler = (SELECT d.handler FROM delivery d WHERE d.seq = a.seq)),
+       CASE WHEN a.status IS NULL THEN a.excerpt END, a.location
 FROM json_each(?1) j CROSS JOIN attempt a ON a.seq = j.value
 ORDER BY a.seq, a.fence
 

@@ -38,9 +38,6 @@ SELECT spec FROM {schema}.policy WHERE version = $1::bigint
 -- name: policy_insert
 INSERT INTO {schema}.policy (version, spec) VALUES ($1::bigint, $2::text) ON CONFLICT (version) DO NOTHING
 
--- name: idempotent_handlers
-SELECT handler, first_worker FROM {schema}.idempotent_handler
-
 -- name: idempotent_handler_add
 INSERT INTO {schema}.idempotent_handler (handler, first_worker) VALUES ($1::text, $2::integer)
 ON CONFLICT (handler) DO NOTHING

@@ -7,7 +7,6 @@ from typing import Final, NamedTuple
 
 from redrive.domain import identity
 from redrive.domain.delivery import Hold
-from redrive.domain.effect import Verdict
 from redrive.domain.envelope import CURRENT
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
@@ -96,7 +95,7 @@ def tried(tx: Tx, chosen: Sequence[Flows], holds: Hold | None = Hold.OPERATOR) -
 
 def in_doubt(tx: Tx, seqs: Sequence[int]) -> list[int]:
     """Return the seqs of the given deliveries whose outcome is ambiguous."""
-    return [seq for seq, (_, verdict, _) in verdicts(tx, seqs).items() if verdict is Verdict.IN_DOUBT]
+    return [seq for seq, judgement in verdicts(tx, seqs).items() if judgement.ambiguous]
 
 
 def behind(tx: Tx, gate: Gate) -> Count | None:

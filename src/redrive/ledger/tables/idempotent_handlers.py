@@ -13,11 +13,6 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 
-def first_workers(tx: Tx) -> dict[str, int]:
-    """Map each idempotent handler to the number of the first worker whose attempts are safe to repeat."""
-    return {row[0]: row[1] for row in tx.rows(sql("idempotent_handlers"))}
-
-
 def declare(tx: Tx, worker: int, grants: Iterable[Grant]) -> None:
     """Store a new worker's declarations, and withdraw those that it no longer makes for its handlers."""
     for grant in sorted(grants):
