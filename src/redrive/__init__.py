@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from redrive.webhooks.publish import Event
     from redrive.webhooks.sender.request import Timeouts
     from redrive.webhooks.settings import DestinationSettings, SigningSecret
-    from redrive.worker.context import Context, LeaseLost
+    from redrive.worker.context import Context, LeaseLost, current_context
     from redrive.worker.settings import WorkerSettings
 
 __version__ = "0.5.0.dev0"
@@ -76,7 +76,7 @@ _HOMES = {
     "redrive.webhooks.publish": "Event",
     "redrive.webhooks.sender.request": "Timeouts",
     "redrive.webhooks.settings": "DestinationSettings SigningSecret",
-    "redrive.worker.context": "Context LeaseLost",
+    "redrive.worker.context": "Context LeaseLost current_context",
     "redrive.worker.settings": "WorkerSettings",
 }
 _HOME = {name: home for home, names in _HOMES.items() for name in names.split()}
@@ -131,6 +131,7 @@ __all__ = [
     "UnknownHandler",
     "WorkerSettings",
     "__version__",
+    "current_context",
 ]
 
 

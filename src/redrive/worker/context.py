@@ -11,6 +11,7 @@ from redrive.domain.identity import attempt_id, to_text
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.ports import LeaseGuard
 from redrive.errors import Conflict
+from redrive.process.running_job import running_job
 
 CloseIn = Callable[[Any, Lease, Outcome], Closed]
 CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[Closed]]
@@ -33,7 +34,7 @@ class Context:
     :attr:`fence` with your data and refuse lower values.
     """
 
-    __slots__ = ("_close_in", "_close_in_async", "_guard", "_lease", "_outcome")
+    __slots__ = ("__weakref__", "_close_in", "_close_in_async", "_guard", "_lease", "_outcome")
 
     def __init__(self, lease: Lease, guard: LeaseGuard, close_in: CloseIn, close_in_async: CloseInAsync) -> None:
         self._lease = lease
@@ -142,3 +143,9 @@ class Context:
                 hint="roll back the transaction",
             )
         self._outcome = self._success(no_op)
+
+
+def current_context() -> Context | None:
+    """Return the context of the running job, or None outside a job. Works in sync and async handlers and tasks."""
+    context: Context | None = running_job()
+    return context

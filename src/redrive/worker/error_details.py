@@ -11,11 +11,16 @@ from pathlib import PurePath
 from typing import Any, Final
 
 from redrive.domain.redaction import redact
+from redrive.domain.signals import Permanent
 
 MAX_MESSAGE: Final = 500
 MAX_LOCATION: Final = 200
 _STANDARD_LIBRARY: Final = PurePath(os.__file__).parent
 _INSTALLED: Final = frozenset({"site-packages", "dist-packages"})
+
+
+class InvalidArguments(Permanent):
+    """A job's stored arguments do not match its task. The message names fields but no values, and is always stored."""
 
 
 def package_of(function: Callable[..., Any]) -> str:

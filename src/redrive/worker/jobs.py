@@ -8,6 +8,8 @@ import functools
 import inspect
 import logging
 import time
+import warnings
+import weakref
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from dataclasses import replace
@@ -31,11 +33,12 @@ from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.ports import Grant, LeaseGuard
 from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
+from redrive.process.running_job import RUNNING_JOB
 from redrive.worker import children
 from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context
 from redrive.worker.context import LeaseLost as LeaseLost  # re-exported for compatibility with 0.3.0
 from redrive.worker.django import drop_broken_connections, fresh_connections
-from redrive.worker.error_details import location_of, message_of, package_of
+from redrive.worker.error_details import InvalidArguments, location_of, message_of, package_of
 from redrive.worker.outcomes import (
     RAISED,
     SIGNALS,
@@ -142,8 +145,15 @@ class JobHandler:
             return _UNDECODABLE
         context = Context(lease, guard, self._close_in, self._close_in_async)
         HANDLER.set(self.name)
-        if guard.on_unknown is not OnUnknown.CONFIRM:
-            return await self._call(context, payload, guard)
+        RUNNING_JOB.set(weakref.ref(context))
+        try:
+            if guard.on_unknown is not OnUnknown.CONFIRM:
+                return await self._call(context, payload, guard)
+            return await self._confirm_and_call(context, payload, guard)
+        finally:
+            RUNNING_JOB.set(None)
+
+    async def _confirm_and_call(self, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
         if self.confirm is None:
             _log.error("handler %s has no confirm function, but the job's retry policy requires one", self.name)
             return OWN_FAULT
@@ -289,6 +299,8 @@ class JobHandler:
             return outcome if error is None else replace(outcome, error=error)
         has_message = exc.reason if isinstance(exc, Permanent) else not isinstance(exc, Retry)
         message = message_of(exc) if self._store_error_message and has_message else None
+        if isinstance(exc, InvalidArguments):
+            message = message_of(exc)
         return replace(outcome, error=error, location=location_of(exc, self._package), message=message)
 
     def _tell(self, level: int, context: Context, what: str, exc: BaseException | None = None) -> None:
@@ -360,10 +372,25 @@ def _called(function: object) -> tuple[object, object]:
 
 
 def check_function(function: object, param: str = "handler") -> None:
-    """Raise :class:`ConfigError` for a non-callable, or a generator function, which would succeed without running."""
+    """Raise :class:`ConfigError` for a non-callable, or a generator function, which would succeed without running.
+
+    A signature that cannot accept ``(context, payload)`` is only a warning, because an application that runs no worker
+    may register a placeholder.
+    """
     generates = any(inspect.isgeneratorfunction(x) or inspect.isasyncgenfunction(x) for x in _called(function))
     if generates or not callable(function):
         raise ConfigError(f"{param} must be a function (context, payload) and not a generator", param=param)
+    try:
+        signature = inspect.signature(function, follow_wrapped=False)  # a decorator may supply arguments
+    except (TypeError, ValueError):  # some built-in functions have no signature
+        return
+    try:
+        signature.bind(None, None)
+    except TypeError as exc:
+        name = getattr(function, "__qualname__", type(function).__name__)
+        advice = " To pass ordinary arguments, register it with @app.task." if param == "handler" else ""
+        text = f"{param} function {name} must accept (context, payload), or every call will fail: {exc}.{advice}"
+        warnings.warn(text, RuntimeWarning, stacklevel=3)
 
 
 def with_unknown(policy: Policy, unknown: OnUnknown | str) -> Policy:
