@@ -1,0 +1,1 @@
+"""Integrations with other libraries. Each module requires its library to be installed."""
