@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from redrive.producer.job_spec import JobSpec
     from redrive.producer.results import Job, Publication
     from redrive.runtime.backlog import Rest
+    from redrive.tasks.task import Task
     from redrive.webhooks.destinations import Destination
     from redrive.webhooks.guard import AddressPolicy
     from redrive.webhooks.handler import Sent
@@ -70,6 +71,7 @@ _HOMES = {
     " PayloadInvalid PayloadTooLarge RedriveError TooMuchWaiting Unauthenticated UnknownHandler",
     "redrive.ledger.tables.retention": "RetentionRules",
     "redrive.producer.results": "Job Publication",
+    "redrive.tasks.task": "Task",
     "redrive.webhooks.destinations": "Destination",
     "redrive.webhooks.guard": "AddressPolicy",
     "redrive.webhooks.handler": "Sent",
@@ -124,6 +126,7 @@ __all__ = [
     "Sent",
     "Signal",
     "SigningSecret",
+    "Task",
     "Timeouts",
     "TooMuchWaiting",
     "Unauthenticated",

@@ -16,6 +16,7 @@ from redrive.producer.producer import MIB
 from redrive.producer.results import Job, Publication
 from redrive.queues.url import DATABASE, check_mechanism
 from redrive.runtime.queue_registry import QueueRegistry
+from redrive.runtime.task_registry import TaskRegistry
 from redrive.worker.context import Context
 from redrive.worker.settings import WorkerSettings
 
@@ -48,7 +49,7 @@ if TYPE_CHECKING:
 __all__ = ["Context", "Job", "JobSpec", "Publication", "Redrive"]
 
 
-class Redrive(QueueRegistry):
+class Redrive(TaskRegistry, QueueRegistry):
     """An application that registers handlers, enqueues jobs, publishes webhooks and runs workers.
 
     The database is not opened until first use. ``retention``, ``limits``, ``schedules``, ``recovery``, ``cleanup`` and

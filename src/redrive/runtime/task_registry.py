@@ -1,0 +1,97 @@
+"""Registration of typed tasks as handlers."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, Unpack, overload
+
+from redrive.errors import ConfigError
+from redrive.runtime.registry import HandlerRegistry
+from redrive.tasks.names import default_name
+from redrive.tasks.options import check_options
+from redrive.tasks.task import Task, handler_of
+from redrive.worker.context import Context
+from redrive.worker.jobs import HandlerOptions
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+_OPTIONS: Final = inspect.signature(HandlerRegistry.handler).parameters.keys() - {"self"}
+
+
+class _Untyped:
+    """Matches only a first parameter that accepts anything, which type checkers would mistake for the context."""
+
+
+class TaskDecorator(Protocol):
+    """The decorator that ``app.task(...)`` returns."""
+
+    @overload
+    def __call__(self, function: Callable[Concatenate[_Untyped, P], R], /) -> Task[..., R]: ...
+    @overload
+    def __call__(self, function: Callable[Concatenate[Context, P], R], /) -> Task[P, R]: ...
+    @overload
+    def __call__(self, function: Callable[P, R], /) -> Task[P, R]: ...
+
+
+class TaskRegistry(HandlerRegistry):
+    """A handler registry that also registers tasks."""
+
+    @overload
+    def task(self, function: Callable[Concatenate[_Untyped, P], R], /) -> Task[..., R]: ...
+    @overload
+    def task(self, function: Callable[Concatenate[Context, P], R], /) -> Task[P, R]: ...
+    @overload
+    def task(self, function: Callable[P, R], /) -> Task[P, R]: ...
+    @overload
+    def task(self, /, *, name: str | None = None, **options: Unpack[HandlerOptions]) -> TaskDecorator: ...
+    def task(
+        self,
+        function: Callable[..., Any] | None = None,
+        /,
+        *,
+        name: str | None = None,
+        **options: Unpack[HandlerOptions],
+    ) -> Task[..., Any] | TaskDecorator:
+        """Register a sync or async function as a task, with ``@app.task`` or ``@app.task(...)``.
+
+        Arguments are validated against their annotations, stored as JSON and restored in the worker. A first parameter
+        annotated :class:`Context` receives the job's context. Requires the ``tasks`` extra.
+
+        Args:
+            function: The function to register.
+            name: The handler name that is stored with each job. Defaults to ``module.function``.
+            **options: Options for :meth:`handler`, such as ``timeout`` and ``policy``.
+
+        Returns:
+            A :class:`Task`, or a decorator that returns one.
+
+        Raises:
+            ConfigError: The name is already registered, a job could not call the function, or pydantic is missing.
+        """
+        check_options("task", options, _OPTIONS)
+
+        def register(function: Callable[..., Any], /) -> Task[..., Any]:
+            _check_function(function)
+            task: Task[..., Any] = Task(self, default_name(function) if name is None else name, function)
+            existing = self.job_handlers.get(task.name)
+            if existing is None or not _is_imported_twice(existing.function, function):
+                self.handler(task.name, **options)(handler_of(task))
+            return task
+
+        return register if function is None else register(function)
+
+
+def _check_function(function: object) -> None:
+    if not callable(function) or inspect.isclass(function) or not hasattr(function, "__name__"):
+        raise ConfigError(
+            f"a task must be a function, not a {type(function).__name__}", hint='use @app.task or @app.task(name="...")'
+        )
+    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+        raise ConfigError(f"task {function.__name__} must not be a generator, because its body would never run")
+
+
+def _is_imported_twice(first: Callable[..., Any], second: Callable[..., Any]) -> bool:
+    """Return whether both are one function of the main script, which has also been imported under its own name."""
+    return first.__module__ != second.__module__ and default_name(first) == default_name(second)

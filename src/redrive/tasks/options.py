@@ -1,0 +1,47 @@
+"""The options of ``Task.using``, and advice for options that are misspelled or come from Celery."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from datetime import datetime, timedelta
+from typing import Any, Final, TypedDict
+
+from redrive.domain.identity import Key, Unique
+from redrive.domain.policy import Policy
+
+
+class EnqueueOptions(TypedDict, total=False):
+    """The options of ``Redrive.enqueue`` that apply to a task."""
+
+    key: Key | Unique
+    tenant: str
+    scope: str | None
+    destination: str
+    delay: float | timedelta | str | None
+    at: datetime | None
+    priority: int
+    policy: Policy | None
+    connection: Any
+
+
+_CELERY: Final = {
+    "acks_late": "jobs are always acknowledged after they run",
+    "autoretry_for": "exceptions are retried by default",
+    "bind": "declare ctx: redrive.Context as the first parameter",
+    "countdown": "use delay=",
+    "eta": "use at=",
+    "max_retries": "use policy=Policy(max_attempts=...), which includes the first attempt",
+    "rate_limit": "run redrive limit set --handler NAME --rate RATE",
+    "retry_backoff": "retries use exponential backoff by default",
+    "soft_time_limit": "use timeout=",
+    "task_id": "use key=",
+    "time_limit": "use timeout=",
+}
+
+
+def check_options(method: str, given: Iterable[str], known: Collection[str]) -> None:
+    """Raise ``TypeError`` for an unknown option, naming its replacement or the valid options."""
+    for name in given:
+        if name not in known:
+            advice = _CELERY.get(name, f"the options are {', '.join(sorted(known))}")
+            raise TypeError(f"{method}() has no option {name!r}: {advice}")

@@ -1,0 +1,130 @@
+"""The object that ``@app.task`` returns."""
+
+from __future__ import annotations
+
+import copy
+import dataclasses
+import functools
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, Self, TypeVar, Unpack
+
+from redrive.domain.identity import UNIQUE
+from redrive.domain.outcome import Category
+from redrive.errors import InvalidInput, PayloadInvalid
+from redrive.producer.job_spec import JobSpec
+from redrive.producer.producer import Producer
+from redrive.producer.results import Job
+from redrive.tasks.arguments import Arguments
+from redrive.tasks.options import EnqueueOptions, check_options
+from redrive.worker.context import Context, current_context
+from redrive.worker.error_details import InvalidArguments
+from redrive.worker.jobs import Function, is_async
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+_OPTIONS: Final = {"connection", *(field.name for field in dataclasses.fields(JobSpec))} - {"handler", "payload"}
+_CELERY: Final = {
+    "delay": "use .enqueue(...)",
+    "delay_on_commit": "use .using(connection=...).enqueue(...)",
+    "apply_async": "use .using(...).enqueue(...)",
+    "s": "use .spec(...) with app.enqueue_many()",
+    "retry": "raise redrive.Retry",
+    "request": "use redrive.current_context()",
+}
+
+
+class Task(Generic[P, R]):
+    """A function registered with :meth:`Redrive.task`. Calling it runs the function directly, without a job.
+
+    Attributes:
+        name: The name of the task's handler, which is stored with each job.
+        function: The undecorated function.
+    """
+
+    def __init__(self, app: Producer, name: str, function: Callable[..., R]) -> None:
+        functools.update_wrapper(self, function, updated=())
+        self.name = name
+        self.function = function
+        self._app = app
+        self._arguments = Arguments(function)
+        self._options: dict[str, Any] = {"key": UNIQUE}
+        self.__signature__ = self._arguments.signature
+
+    def __repr__(self) -> str:
+        return f"<Task {self.name}>"
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        if not self._arguments.takes_context:
+            return self.function(*args, **kwargs)
+        context = current_context()
+        if context is None and self._arguments.requires_context:
+            raise InvalidInput(
+                f"task {self.name} needs a Context, but was called outside a job",
+                hint="use .enqueue(...), call .function(context, ...), or annotate the parameter Context | None",
+            )
+        return self.function(context, *args, **kwargs)
+
+    def using(self, **options: Unpack[EnqueueOptions]) -> Self:
+        """Return a copy of this task that enqueues with the given options.
+
+        Args:
+            **options: Options of :meth:`Redrive.enqueue`, such as ``key``, ``delay`` and ``connection``.
+        """
+        check_options("using", options, _OPTIONS)
+        task = copy.copy(self)
+        task._options = {**self._options, **options}
+        return task
+
+    def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Job:
+        """Enqueue a job that calls the function. Each call creates a new job unless :meth:`using` sets a ``key``.
+
+        Args:
+            *args: The function's positional arguments.
+            **kwargs: The function's keyword arguments.
+
+        Raises:
+            TypeError: An argument is missing or unexpected.
+            PayloadInvalid: An argument does not match its annotation, or cannot be restored from JSON.
+            RedriveError: Any error of :meth:`Redrive.enqueue`.
+        """
+        return self._app.enqueue(self.name, self._payload(args, kwargs), **self._options)
+
+    async def enqueue_async(self, /, *args: P.args, **kwargs: P.kwargs) -> Job:
+        """Enqueue a job without blocking the event loop. See :meth:`enqueue`."""
+        return await self._app.enqueue_async(self.name, self._payload(args, kwargs), **self._options)
+
+    def spec(self, /, *args: P.args, **kwargs: P.kwargs) -> JobSpec:
+        """Describe a job for :meth:`Redrive.enqueue_many`. Takes the same arguments as :meth:`enqueue`."""
+        options = dict(self._options)
+        if options.pop("connection", None) is not None:
+            raise InvalidInput("pass connection to enqueue_many(), not to each job in the batch", param="connection")
+        return JobSpec(self.name, self._payload(args, kwargs), **options)
+
+    def _payload(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+        return self._app.rejections.count_error(lambda: self._arguments.dump(args, kwargs))
+
+    if not TYPE_CHECKING:  # type checkers would accept every attribute
+
+        def __getattr__(self, name):
+            advice = f": {_CELERY[name]}" if name in _CELERY else ""
+            raise AttributeError(f"a redrive task has no attribute {name!r}{advice}")
+
+
+def handler_of(task: Task[..., Any]) -> Function:
+    """Return the handler ``(context, payload)`` that restores a job's arguments and calls the task's function."""
+    arguments = task._arguments
+
+    def run(context: Context, payload: Any) -> Any:
+        try:
+            args, kwargs = arguments.load(payload)
+        except PayloadInvalid as exc:
+            raise InvalidArguments(Category.PAYLOAD_INVALID, exc.message) from None
+        if arguments.takes_context:
+            return task.function(context, *args, **kwargs)
+        return task.function(*args, **kwargs)
+
+    async def run_async(context: Context, payload: Any) -> Any:
+        return await run(context, payload)
+
+    return functools.update_wrapper(run_async if is_async(task.function) else run, task.function, updated=())

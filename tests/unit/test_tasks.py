@@ -1,0 +1,286 @@
+"""Typed tasks, from registration to the arguments that a worker restores."""
+
+from __future__ import annotations
+
+import asyncio
+import enum
+import functools
+import socket
+import sqlite3
+import subprocess
+import sys
+from contextlib import closing
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from typing import Annotated, Any
+from uuid import UUID
+from zoneinfo import ZoneInfo
+
+import pytest
+from pydantic import BaseModel, ConfigDict, Field, SecretStr, field_validator
+from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
+
+from redrive import ConfigError, Conflict, Context, InvalidInput, PayloadInvalid, Redrive, Retry
+from redrive.testing import Sandbox
+
+ID = UUID(int=7)
+
+
+class Currency(enum.Enum):
+    EUR = "eur"
+
+
+@dataclass
+class Line:
+    price: Decimal
+
+
+@dataclass
+class DiscountedLine(Line):
+    percent: int
+
+
+class Order(BaseModel):
+    model_config = ConfigDict(strict=True)
+    order_id: UUID = Field(alias="orderId")
+    lines: list[Line]
+    note: str = ""
+
+    @field_validator("note")
+    @classmethod
+    def reject_notes(cls, note: str) -> str:
+        if note:
+            raise ValueError(f"unexpected {note}")
+        return note
+
+
+class Base(DeclarativeBase):
+    pass
+
+
+class Customer(Base):
+    __tablename__ = "customer"
+    id: Mapped[int] = mapped_column(primary_key=True)
+
+
+@pytest.fixture
+def app():
+    return Redrive()
+
+
+@pytest.fixture
+def box(app, tmp_path):
+    with Sandbox(app, ledger=f"sqlite:///{tmp_path}/shop.db") as box:
+        yield box
+
+
+def recorder(app, annotation):
+    """Register a task with one parameter, and return it with the list of values that it receives."""
+    seen = []
+
+    def record(value):
+        seen.append(value)
+
+    record.__annotations__ = {"value": annotation}
+    return app.task(name=f"record-{len(app.handlers)}")(record), seen
+
+
+def test_arguments_are_restored_from_their_annotations(app, box):
+    values = [ID, date(2026, 1, 2), datetime.now(UTC), timedelta(days=400), Decimal("0.10"), Currency.EUR, b"\xff\x00"]
+    values += [Line(Decimal(1)), Order(orderId=ID, lines=[Line(Decimal("9.90"))]), 2**70]
+    cases = [(type(value), value) for value in values]
+    cases += [(dict[UUID, set[int]], {ID: {1, 2}}), (tuple[int, UUID], (1, ID)), (Any, {"a": [1, None]})]
+    received = []
+    for annotation, value in cases:
+        task, seen = recorder(app, annotation)
+        task.enqueue(value)
+        received.append(seen)
+    box.drain()
+    assert [(type(value), value) for (value,) in received] == [(type(value), value) for _, value in cases]
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "stored"),
+    [
+        (UUID, str(ID), str(ID)),
+        (Any, {"pair": (1, 2)}, {"pair": [1, 2]}),
+        (dict[int, set[str]], {1: set("hgfedcba")}, {"1": list("abcdefgh")}),
+        (datetime, datetime(2026, 10, 25, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Oslo")), "2026-10-25T02:30:00+01:00"),
+    ],
+)
+def test_stored_form(app, annotation, value, stored):
+    assert recorder(app, annotation)[0].spec(value).payload == {"value": stored}
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "named"),
+    [
+        (UUID, "hunter2", "value:"),
+        (Annotated[int, Field(gt=0)], 0, "value:"),
+        (list[Line], [Line("hunter2")], "value.0.price:"),
+        (list[Line], [DiscountedLine(Decimal(1), 5)], "value.0:"),
+        (dict[str, int], {"hunter2@example.org": "x"}, "value.*:"),
+        (SecretStr, SecretStr("hunter2"), "value:"),
+        (float | None, float("nan"), "value:"),
+        (Any, {"id": ID}, "value.id:"),
+        (Any, {1: 2}, "value:"),
+        (Any, object(), "value:"),
+        (Any, [Customer(id=1)], "ORM"),
+        (int, Customer(id=1), "ORM"),
+    ],
+)
+def test_an_argument_that_would_not_be_restored_is_rejected_without_its_value(app, annotation, value, named):
+    with pytest.raises(PayloadInvalid) as caught:
+        recorder(app, annotation)[0].enqueue(value)
+    assert named in str(caught.value)
+    assert "hunter2" not in str(caught.value)
+
+
+def test_every_kind_of_parameter(app, box):
+    seen = {}
+
+    @app.task
+    async def call(a, /, b: int = 2, *rest: UUID, key: str = None, **extra: Decimal):  # noqa: RUF013
+        seen[a] = (b, rest, key, extra)
+
+    call.enqueue(1, key=None)
+    asyncio.run(call.enqueue_async(2, 3, ID, key="k", rest=Decimal(1), self=Decimal(2)))
+    for args, kwargs in [((), {}), ((1,), {"a": 1})]:
+        with pytest.raises(TypeError, match="'a'"):
+            call.enqueue(*args, **kwargs)
+    box.drain()
+    assert seen == {1: (2, (), None, {}), 2: (3, (ID,), "k", {"rest": Decimal(1), "self": Decimal(2)})}
+
+
+def test_each_call_is_new_work_unless_it_has_a_key(app, box):
+    task, seen = recorder(app, int)
+    keyed = task.using(key=ID).using(delay="5m")
+    assert [one.enqueue(1).created for one in (task, task, keyed, keyed)] == [True, True, True, False]
+    with pytest.raises(Conflict):
+        keyed.enqueue(2)
+    with pytest.raises(InvalidInput):
+        task.using(key=None).enqueue(1)
+    app.enqueue_many(task.spec(number) for number in (2, 2))
+    box.drain()
+    assert sorted(seen) == [1, 1, 1, 2, 2]
+
+
+def test_a_task_is_enqueued_in_the_callers_transaction(app, box, tmp_path):
+    task, _ = recorder(app, int)
+    with closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
+        for number, end in enumerate([connection.rollback, connection.commit]):
+            connection.execute("BEGIN IMMEDIATE")
+            task.using(connection=connection).enqueue(number)
+            end()
+        with pytest.raises(InvalidInput):
+            task.using(connection=connection).spec(1)
+    assert [work.payload for work in box.work()] == [{"value": 1}]
+
+
+def test_stored_arguments_that_no_longer_validate_are_dead_lettered_with_the_field(app, box):
+    task, seen = recorder(app, Order)
+    order = {"order_id": str(ID), "lines": []}
+    payloads = {
+        "value.lines.0.price:": {"value": order | {"lines": [{"price": "hunter2"}]}},
+        "value.note:": {"value": order | {"note": "hunter2"}},
+        "value:": {},
+        "removed:": {"value": order, "removed": "hunter2"},
+        "due:": {"value": order, "due": "2026-01-02"},
+        "JSON object": ["hunter2"],
+    }
+    jobs = {field: app.enqueue(task.name, payload, key=field) for field, payload in payloads.items()}
+    box.drain(may_die=True)
+    assert seen == []
+    assert [(letter.category, letter.attempts) for letter in box.dead()] == [("payload_invalid", 1)] * len(jobs)
+    for field, job in jobs.items():
+        history = repr(app.operations.timeline(job.delivery_id))
+        assert history.count(field) > 1  # once as the key
+        assert "hunter2" not in history
+
+
+def test_context_parameter_and_direct_calls(app, box):
+    seen = []
+
+    @app.task
+    def inner(ctx: Context | None, number: int):
+        return ctx and ctx.attempt, number
+
+    @app.task(timeout="30s")
+    def outer(ctx: Context, number: int):
+        if ctx.attempt == 1:
+            raise Retry
+        seen.append(inner(number))
+
+    assert inner(1) == (None, 1)
+    with pytest.raises(InvalidInput):
+        outer(1)
+    outer.enqueue(5)
+    box.drain()
+    assert seen == [(2, 5)]
+    assert len(box.work()) == 1
+
+
+def test_a_decorated_function_keeps_its_signature(app):
+    @app.task
+    @functools.cache
+    def double(number: int):
+        return number * 2
+
+    assert (double(2), double.__name__, double.spec("3").payload) == (4, "double", {"number": 3})
+
+
+def test_forward_references_are_resolved_on_first_use(app, monkeypatch):
+    task, _ = recorder(app, "list[Later]")
+    with pytest.raises(ConfigError, match="Later"):
+        task.spec([])
+    monkeypatch.setitem(globals(), "Later", Line)
+    assert task.spec([Line(Decimal(1))]).payload == {"value": [{"price": "1"}]}
+
+
+def test_impossible_tasks_are_rejected_at_registration(app):
+    def generator():
+        yield
+
+    def method(self, number): ...
+    def late_context(number: int, ctx: Context): ...
+    def model(customer: Customer): ...
+    def unsupported(peer: socket.socket): ...
+
+    for function in (generator, method, late_context, model, unsupported, lambda: None, "name", Line):
+        with pytest.raises(ConfigError):
+            app.task(function)
+    assert not app.job_handlers
+    app.task(name="taken")(lambda: 1)
+    with pytest.raises(ConfigError):
+        app.task(name="taken")(lambda: 2)
+
+
+def test_celery_spellings_name_their_replacements(app):
+    task, _ = recorder(app, int)
+    with pytest.raises(AttributeError, match=r"\.enqueue"):
+        task.delay(1)
+    with pytest.raises(TypeError, match="delay="):
+        task.using(countdown=1)
+    with pytest.raises(TypeError, match="Context"):
+        app.task(bind=True)
+
+
+@pytest.mark.full_except("script")
+@pytest.mark.parametrize("command", [["shop/mail.py"], ["-m", "shop.mail"]], ids=["script", "module"])
+def test_a_main_script_uses_the_name_that_a_worker_imports(tmp_path, command):
+    (tmp_path / "shop").mkdir()
+    (tmp_path / "shop/__init__.py").write_text("import redrive\napp = redrive.Redrive()")
+    (tmp_path / "shop/mail.py").write_text(
+        "from shop import app\n@app.task\ndef send(): ...\nprint(send.name)\nimport shop.mail"
+    )
+    output = subprocess.check_output([sys.executable, *command], cwd=tmp_path, env={"PYTHONPATH": "."}, text=True)
+    assert output.split() == ["shop.mail.send"] * 2
+
+
+def test_a_missing_extra_is_named(app, monkeypatch):
+    monkeypatch.delitem(sys.modules, "redrive.tasks.codec", raising=False)
+    monkeypatch.setitem(sys.modules, "pydantic", None)
+    with pytest.raises(ConfigError) as caught:
+        recorder(app, int)
+    assert "redrive[tasks]" in caught.value.hint
