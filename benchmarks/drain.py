@@ -57,7 +57,10 @@ def fill_ours(arguments: argparse.Namespace) -> None:
 
 
 def ours(arguments: argparse.Namespace) -> Figures:
-    app = application(arguments)
+    return measure(application(arguments), arguments)
+
+
+def measure(app: Any, arguments: argparse.Namespace) -> Figures:
     cpu, begun = cpu_seconds(), time.perf_counter()
     app.run(until_idle=True)
     took, cpu = time.perf_counter() - begun, cpu_seconds() - cpu

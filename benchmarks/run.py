@@ -49,6 +49,7 @@ class Benchmark:
     """From our median and the ratio."""
     filled_ours: bool = False
     filled_peer: bool = False
+    peer_is_redrive: bool = False
     sink: bool = False
     faster_is_less: bool = False
 
@@ -68,6 +69,22 @@ BENCHMARKS = (
         lambda ours, ratio: ratio >= 8,
         filled_ours=True,
         filled_peer=True,
+    ),
+    Benchmark(
+        "sqlite_task_drain",
+        "task_drain.py",
+        "redrive with a plain handler",
+        "jobs/s",
+        100_000,
+        20_000,
+        100_000,
+        20_000,
+        500,
+        "ratio >= 0.8",
+        lambda ours, ratio: ratio >= 0.8,
+        filled_ours=True,
+        filled_peer=True,
+        peer_is_redrive=True,
     ),
     Benchmark(
         "sqlite_publish",
@@ -154,6 +171,8 @@ class Runner:
             self._sink = Sink(self._folder)
         common: dict[str, Any] = {"port": self._sink.port if one.sink and self._sink is not None else 0}
         mine, other = {**common, "count": count, "slots": slots}, {**common, "count": peer_count}
+        if one.peer_is_redrive:
+            other["slots"] = slots
         templates = {
             "ours": self._template(one, "ours", mine) if one.filled_ours else None,
             "peer": self._template(one, "peer", other) if one.filled_peer else None,

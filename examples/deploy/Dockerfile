@@ -3,7 +3,7 @@ FROM python:3.13-slim
 WORKDIR /srv/shop
 # A wheel made with: pip wheel --no-deps --wheel-dir wheels /path/to/redrive
 COPY wheels/ /tmp/wheels/
-RUN pip install --no-cache-dir "$(ls /tmp/wheels/redrive-*.whl)[postgres]"
+RUN pip install --no-cache-dir "$(ls /tmp/wheels/redrive-*.whl)[postgres,tasks]"
 COPY shop.py .
 ENV REDRIVE_APP=shop:jobs PYTHONUNBUFFERED=1
 USER nobody

@@ -59,14 +59,14 @@ def sign_up(form: SignUp) -> dict[str, int]:
         customer = Customer(email=form.email)
         session.add(customer)
         session.flush()
-        jobs.enqueue("welcome", {"email": form.email}, key=customer.id, connection=session)
+        welcome.using(key=customer.id, connection=session).enqueue(form.email)
         return {"id": customer.id}
 
 
-@jobs.handler("welcome", timeout="30s")
-def welcome(ctx: Context, customer: dict[str, str]) -> None:
+@jobs.task(timeout="30s")
+def welcome(ctx: Context, email: str) -> None:
     """Email a customer. The mail server deduplicates by delivery ID."""
-    if not send_mail(customer["email"], "Welcome", message_id=ctx.delivery_id):
+    if not send_mail(email, "Welcome", message_id=ctx.delivery_id):
         raise Retry(after="1m")  # the mail server is busy
 
 

@@ -1,4 +1,4 @@
-"""Example tests of enqueuing and handlers in a FastAPI application."""
+"""Example tests of tasks in a FastAPI application."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def test_welcome_email_is_retried_with_the_same_id(sandbox: Sandbox, monkeypatch
     monkeypatch.setattr(shop, "send_mail", busy_once)
     with TestClient(shop.api) as client:
         assert client.post("/customers", json={"email": "ada@example.org"}).status_code == 201
-    sandbox.assert_enqueued("welcome", {"email": "ada@example.org"}, times=1)
+    sandbox.assert_enqueued(shop.welcome, {"email": "ada@example.org"}, times=1)
     assert sent == []  # nothing runs until drain()
 
     sandbox.drain()

@@ -13,7 +13,7 @@ from typing import Final
 GUARD: Final = 'Move code that must run only once under if __name__ == "__main__"'
 _PREPARES: Final = (
     *("logging.*", "warnings.*", "sys.path.*", "os.environ.*"),
-    *("*.init", "*.setup", "*load_dotenv", "*.handler(*)", "*.schedule(*)", "*.confirm(*)"),
+    *("*.init", "*.setup", "*load_dotenv", "*.handler(*)", "*.schedule(*)", "*.confirm(*)", "*.task", "*.task(*)"),
 )
 """Patterns of setup calls that affect only the current process and are idempotent."""
 _ACTS: Final = ("enqueue", "publish", "run")

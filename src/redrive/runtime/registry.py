@@ -5,6 +5,7 @@ from __future__ import annotations
 import random as random_module
 import secrets
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from datetime import timedelta
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, TypeVar, Unpack
@@ -17,6 +18,8 @@ from redrive.domain.values import check_slug, duration_us
 from redrive.errors import ConfigError
 from redrive.producer.producer import Producer
 from redrive.runtime.job_ledger import Effects
+from redrive.tasks.schedules import check_scheduled
+from redrive.tasks.task import Task
 from redrive.worker.jobs import ConfirmFunction, HandlerOptions, JobHandler, check_function, is_async, with_unknown
 from redrive.worker.outcomes import check_outcomes
 from redrive.worker.settings import WorkerSettings
@@ -191,13 +194,13 @@ class HandlerRegistry(Producer):
         tenant: str = "default",
         **options: Unpack[HandlerOptions],
     ) -> Callable[[F], F]:
-        """Register a function ``(context, payload)`` as a handler that runs on a schedule.
+        """Run a task on a schedule, or register a function ``(context, payload)`` as a handler that runs on one.
 
         Workers enqueue one job per due time. ``payload["due"]`` holds that time, such as ``2026-08-21T02:00Z``.
         Durations are seconds, a timedelta or a string such as ``"15m"``.
 
         Args:
-            name: The name of both the schedule and its handler.
+            name: The name of both the schedule and its handler. A task keeps its own name.
             cron: A cron expression. Pass either this or ``every``.
             every: A fixed interval between runs.
             timezone: The IANA time zone for ``cron``. Defaults to UTC.
@@ -206,7 +209,7 @@ class HandlerRegistry(Producer):
             window: The maximum age of a missed run that is made up. Defaults to one day.
             overlap: The action if the previous run has not finished: ``buffer_one`` (wait for it, the default),
                 ``skip``, or ``allow`` (run concurrently).
-            payload: Extra fields for each run's payload.
+            payload: Extra fields for each run's payload, or a task's arguments as JSON values.
             tenant: The tenant that owns the runs. Defaults to ``default``.
             **options: Options for :meth:`handler`.
 
@@ -230,8 +233,14 @@ class HandlerRegistry(Producer):
         attach = self.handler(name, **options)
 
         def scheduled(function: F) -> F:
-            attach(function)
-            self._schedules[name] = made
+            if name in self._schedules:
+                raise ConfigError(f"there is already a schedule {name!r}", param="name")
+            if isinstance(function, Task):
+                check_scheduled(function, made.payload, options)
+                self._schedules[name] = replace(made, handler=function.name)
+            else:
+                attach(function)
+                self._schedules[name] = made
             return function
 
         return scheduled

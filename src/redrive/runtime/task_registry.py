@@ -65,7 +65,7 @@ class TaskRegistry(HandlerRegistry):
             **options: Options for :meth:`handler`, such as ``timeout`` and ``policy``.
 
         Returns:
-            A :class:`Task`, or a decorator that returns one.
+            The task, or a decorator that returns one.
 
         Raises:
             ConfigError: The name is already registered, a job could not call the function, or pydantic is missing.

@@ -42,7 +42,7 @@ class Arguments:
         """The signature that callers use, which excludes the context."""
         self._parameters = {_VARIADIC.get(one.kind, one.name): one for one in parameters}
         self._required = {one.name for one in parameters if one.default is one.empty and one.kind not in _VARIADIC}
-        self._positional = [one for one in parameters if one.kind in _POSITIONAL]
+        self._positional = [(one.name, one.default) for one in parameters if one.kind in _POSITIONAL]
         with contextlib.suppress(NameError):  # forward references are resolved on first use
             self._codecs = self._build_codecs()
 
@@ -72,24 +72,33 @@ class Arguments:
             raise TypeError(f"{self._function.__name__}(): {min(clashes)!r} cannot be used as a keyword argument")
         return {**payload, **extra}
 
+    def stored_form(self, name: str, value: Any) -> Any:
+        """Return the JSON form of one argument, or the value itself if the argument is not valid."""
+        try:
+            codecs = self._codecs
+            return codecs[name].dump(value) if name in codecs else codecs[_KWARGS].dump({name: value})[name]
+        except (KeyError, PayloadInvalid):
+            return value
+
     def load(self, payload: Any) -> tuple[list[Any], dict[str, Any]]:
         """Return the positional and keyword arguments in a payload. Raises :class:`PayloadInvalid`."""
         if payload is None:
             payload = {}
         elif not isinstance(payload, dict):
             raise PayloadInvalid("the payload of a task must be a JSON object of arguments", param="payload")
-        self.check_names(payload)
+        if payload.keys() != self._required:
+            self._check_names(payload)
         codecs, kwargs = self._codecs, {}
         for name, stored in payload.items():
             if name in codecs:
                 kwargs[name] = codecs[name].load(stored)
             elif _KWARGS in codecs:
                 kwargs.update(codecs[_KWARGS].load({name: stored}))
-        args = [kwargs.pop(one.name, one.default) for one in self._positional]
+        args = [kwargs.pop(name, default) for name, default in self._positional]
         args += kwargs.pop(_ARGS, ())
         return args, kwargs
 
-    def check_names(self, payload: Mapping[str, Any]) -> None:
+    def _check_names(self, payload: Mapping[str, Any]) -> None:
         """Raise :class:`PayloadInvalid` if a payload lacks a required argument or has an unknown one."""
         if not self._required <= payload.keys():
             missing = ", ".join(sorted(self._required - payload.keys()))

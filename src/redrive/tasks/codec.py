@@ -33,6 +33,7 @@ class Codec:
 
     def __init__(self, name: str, annotation: Any) -> None:
         self._name = name
+        self._scalar = annotation if annotation in (int, str, bool, float) else None
         if _is_orm_class(annotation):
             raise ConfigError(f"{name} is annotated with an ORM model", param=name, hint=_USE_AN_ID)
         try:
@@ -67,6 +68,8 @@ class Codec:
 
     def load(self, stored: Any) -> Any:
         """Restore a value from its JSON form. Raises :class:`PayloadInvalid` if it does not match the type."""
+        if type(stored) is self._scalar:
+            return stored
         try:
             # Only in JSON mode do strict models accept a string for a UUID or a date.
             return self._validator.validate_json(to_json((stored,)), by_alias=False, by_name=True)[0]

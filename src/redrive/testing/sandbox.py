@@ -22,6 +22,7 @@ from redrive.ledger.queries.search import search_deliveries
 from redrive.ledger.statements import sql
 from redrive.queues.url import DATABASE
 from redrive.runtime.runner import run_loop
+from redrive.tasks.task import Task
 from redrive.testing.clock import Clock
 from redrive.testing.inbox import Inbox
 from redrive.webhooks.guard import AddressPolicy
@@ -174,13 +175,15 @@ class Sandbox:
         """Return up to 1,000 dead letters, newest first."""
         return self.app.operations.dead(limit=MOST).items
 
-    def work(self, name: str | None = None, *, connection: Any = None) -> list[Work]:
+    def work(self, name: str | Task[..., Any] | None = None, *, connection: Any = None) -> list[Work]:
         """Return the accepted deliveries, oldest first. Only the newest 1,000 are considered.
 
         Args:
-            name: A handler name or event type to filter by. Defaults to all.
+            name: A task, handler name or event type to filter by. Defaults to all.
             connection: A transaction to read in, so that its uncommitted deliveries are included.
         """
+        if isinstance(name, Task):
+            name = name.name
 
         def query(tx: Tx, now: int = 0) -> list[Work]:
             views = search_deliveries(tx, DeliveryFilter(), None, MOST).items
@@ -190,13 +193,19 @@ class Sandbox:
         return ledger.read_sync(query) if connection is None else ledger.run_in(connection, query)
 
     def assert_enqueued(
-        self, name: str, payload: Any = ANYTHING, *, times: int | None = None, connection: Any = None, **fields: Any
+        self,
+        name: str | Task[..., Any],
+        payload: Any = ANYTHING,
+        *,
+        times: int | None = None,
+        connection: Any = None,
+        **fields: Any,
     ) -> Work:
         """Assert that a matching job or webhook was enqueued.
 
         Args:
-            name: The handler name or event type.
-            payload: The expected payload. By default any payload matches.
+            name: The task, handler name or event type.
+            payload: The expected payload, or a dictionary of a task's arguments. By default any payload matches.
             times: The exact number of matches. By default at least one is required.
             connection: A transaction to read in, so that its uncommitted deliveries are included.
             **fields: Expected values of ``key``, ``tenant``, ``scope``, ``destination``, ``priority`` or
@@ -208,6 +217,11 @@ class Sandbox:
         Raises:
             AssertionError: Nothing matches, or the number of matches differs from ``times``.
         """
+        if isinstance(name, Task):
+            if isinstance(payload, dict):
+                # Values that are already in stored form, or contain wildcards, are compared as they are.
+                payload = {key: name._arguments.stored_form(key, value) for key, value in payload.items()}
+            name = name.name
         if "key" in fields:
             fields["key"] = key_text(fields["key"])
         every = self.work(connection=connection)

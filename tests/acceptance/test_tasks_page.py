@@ -1,0 +1,49 @@
+"""The examples in the task guide run, and tasks work with schedules and the sandbox."""
+
+from datetime import date
+
+import pytest
+from tests.acceptance.pages import examples
+
+from redrive import ConfigError, Redrive
+from redrive.testing import Sandbox
+
+
+def test_the_guide_runs(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    first, *others = examples("tasks")
+    shop = {"__name__": "shop"}
+    exec(first, shop)
+    app, send_invoice = shop["app"], shop["send_invoice"]
+    with Sandbox(app) as box:
+        exec("\n".join(others), shop)
+        box.assert_enqueued(send_invoice, times=4)
+        box.assert_enqueued(send_invoice, {"invoice_id": shop["invoice_id"], "due": shop["due"]}, times=1)
+        with pytest.raises(AssertionError):
+            box.assert_enqueued(send_invoice, {"invoice_id": shop["invoice_id"], "due": date.min})
+        assert len(box.work(shop["charge"])) == 1
+        app.schedules.run("nightly-report")
+        app.schedules.pause("nightly-report", reason="registered after the sandbox started")
+        box.drain()
+    output = capsys.readouterr().out
+    assert [output.count(text) for text in ("Monday", "key dlv_", "days before 20")] == [4, 1, 1]
+
+
+def test_a_task_has_several_schedules_and_need_not_declare_due():
+    app = Redrive(schedules={"monthly": {"cron": "@monthly", "handler": "daily", "payload": {"days": 30}}})
+    seen = []
+
+    @app.schedule("weekly", cron="@weekly", payload={"days": 7})
+    @app.schedule("daily", cron="@daily")
+    @app.task(name="daily")
+    def report(days: int = 1):
+        seen.append(days)
+
+    for options in ({"payload": {"days": "many"}}, {"payload": {"weeks": 1}}, {"timeout": 1}):
+        with pytest.raises(ConfigError):
+            app.schedule("invalid", every="1h", **options)(report)
+    with Sandbox(app) as box:
+        for name in app.known_schedules:
+            app.schedules.run(name)
+        box.drain()
+    assert sorted(seen) == [1, 7, 30]
