@@ -22,6 +22,7 @@ from redrive.console.server import Server
 from redrive.domain.actor import Role
 from redrive.domain.policy import WEBHOOKS
 from redrive.errors import ConfigError, Forbidden, NotFound
+from redrive.insight.bounded_queries import Glance
 from redrive.ledger.integrity.verify import verify
 from redrive.ledger.queries.criteria import DeadFilter, DeliveryFilter
 from redrive.recovery.preview import Selection
@@ -113,6 +114,7 @@ def test_filters_select_exactly_each_group(here: Night, api: str) -> None:
         for filters, count in cases + [({"location": text}, count) for text, count in places.items()]:
             assert len(operations.dead(DeadFilter(**filters)).items) == count, filters
             assert len(operations.search(DeliveryFilter(**filters)).items) == count, filters
+            assert Glance(here.app.ledger, "ada").count(DeadFilter(**filters)).count == count, filters
         assert BUG in ok("dead", "errors").out
         client.letters.discard(Selection(DeadFilter(error="KeyError")), reason="test orders")
         assert {one.delivery for one in operations.dead().items} == set(ids[3:])

@@ -25,9 +25,10 @@ from redrive.cli.filters import (
 from redrive.cli.output import ago, plural, safe, utc
 from redrive.cli.session import Session
 from redrive.domain.delivery import Cause, DeadLetterState
+from redrive.domain.outcome import Category
 from redrive.insight.explanation import last_result
 from redrive.ledger.queries.criteria import DeadFilter
-from redrive.ledger.records import DeadLetterView
+from redrive.ledger.records import DeadLetterView, ErrorGroup
 
 group = typer.Typer(help="Inspect, import, discard or correct dead letters (failed deliveries).", no_args_is_help=True)
 Ids = Annotated[
@@ -158,7 +159,8 @@ def count(session: Session, options: dict[str, Any], deliveries: Ids = None) -> 
     ]
     session.out.table(("COUNT", "DESTINATION", "CAUSE", "LAST", "NEWEST"), rows, right=("COUNT",))
     session.out.note(f"{plural(total, 'dead letter')} in total; list them with: redrive dead list")
-    session.out.note("group them by exception with: redrive dead errors")
+    if any(item.category == Category.HANDLER_ERROR for item in found):
+        session.out.note("group them by exception with: redrive dead errors")
     return 0
 
 
@@ -175,14 +177,22 @@ def errors(session: Session, options: dict[str, Any], deliveries: Ids = None) ->
     elif not found:
         out.note(nothing(session, "dead letter", filters))
     else:
-        now = session.now()
-        rows = [
-            (f"{item.count:,}", *item.filters.values(), ago(item.newest_at, now), item.message or "-") for item in found
-        ]
-        out.table(("COUNT", "HANDLER", "ERROR", "LOCATION", "NEWEST", "MESSAGE"), rows, right=("COUNT",))
+        _error_table(session, found)
         out.note(f"{plural(total, 'dead letter')} in total; see one: redrive dead show {found[0].example}")
         out.note("to list, replay or discard one group, pass its --handler, --error and --location")
     return 0
+
+
+def _error_table(session: Session, groups: Sequence[ErrorGroup]) -> None:
+    out, now = session.out, session.now()
+    rows: list[tuple[Any, ...]] = []
+    for item in groups:
+        details = [item.error or "-", item.location or "-", item.message or "-"]
+        stacked = Text("\n".join(safe(text) for text in details if text != "-") or "-")
+        cells = [stacked] if out.out.is_terminal else details
+        rows.append((f"{item.count:,}", item.handler, ago(item.newest_at, now), *cells))
+    more = () if out.out.is_terminal else ("LOCATION", "MESSAGE")
+    out.table(("COUNT", "HANDLER", "NEWEST", "ERROR", *more), rows, right=("COUNT",))
 
 
 command(group, "list", options=FILTERS)(list_)

@@ -62,10 +62,7 @@ def judged(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
     for seq, view in found:
         rows, verdict, ambiguity = known_of[seq]
         category = view.last_category if isinstance(view, DeliveryView) else view.category
-        last: Row | None = next((row for row in reversed(rows) if row[1] <= view.generation), None)
-        # A different category means that the delivery was deferred after its last attempt.
-        result: Row = (last[6], *last[8:]) if last is not None and last[4] == category else (None, None, None)
-        known = (verdict, known_of[seq].ambiguous, ambiguity, *result)
+        known = (verdict, known_of[seq].ambiguous, ambiguity, *_last_result(rows, view.generation, category))
         for name, value in zip(_DERIVED, known, strict=True):
             object.__setattr__(view, name, value)  # the view is not shared yet, and copying would dominate the cost
         if isinstance(view, DeliveryView):
@@ -73,6 +70,15 @@ def judged(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
             object.__setattr__(view, "throttled", throttled)
         views.append(view)
     return views
+
+
+def _last_result(rows: Sequence[Row], generation: int, category: str | None) -> Row:
+    """Return the HTTP status, exception class and location of the last attempt up to ``generation``."""
+    last = next((row for row in reversed(rows) if row[1] <= generation), None)
+    # A different category means that the delivery was deferred after its last attempt.
+    if last is None or last[4] != category:
+        return None, None, None
+    return last[6], last[8], last[9]
 
 
 def as_tried(a: AttemptView) -> Tried:

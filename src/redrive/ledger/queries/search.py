@@ -140,16 +140,15 @@ def _lowest(tx: Tx, before: int | None, most: int) -> int | None:
 
 
 def glance_count(tx: Tx, filters: DeadFilter, most: int) -> Count:
-    """Count matching dead letters up to ``most``. The ``ambiguous`` filter checks only the newest ``most`` matches."""
+    """Count matching dead letters up to ``most``. Filters that read attempts check only the newest ``most`` matches."""
     steady(tx)
-    chosen = replace(filters, ambiguous=None)
-    some = select_dead(tx, chosen, dead_letter.c.seq)
-    if filters.ambiguous is None:
+    chosen = replace(filters, ambiguous=None, response_lost=None, error=None, location=None)
+    some = select_dead(tx, chosen, dead_letter.c.seq, dead_letter.c.generation)
+    if chosen == filters:
         count = tx.rows(*compiled(tx, sa.select(sa.func.count()).select_from(some.limit(most + 1).subquery())))[0][0]
         return Count(min(count, most), count > most)
     newest = some.order_by(dead_letter.c.dead_letter.desc()).limit(most + 1).subquery("newest")
-    doubtful = in_doubt(newest.c.seq)
-    matching = sa.func.sum(sa.case((doubtful if filters.ambiguous else ~doubtful, 1), else_=0))
+    matching = sa.func.sum(sa.case((sa.and_(*_attempt_clauses(newest.c, filters)), 1), else_=0))
     count, matches = tx.rows(*compiled(tx, sa.select(sa.func.count(), matching).select_from(newest)))[0]
     return Count(int(matches or 0), count > most)
 
@@ -281,10 +280,7 @@ def _dead_clauses(tx: Tx, filters: DeadFilter, *, counted: bool = False) -> list
         a = attempt.c
         last = (a.seq == c.seq, a.generation == c.generation, a.ended_at == c.last_at, a.status == filters.status)
         clauses.append(sa.exists().where(*last))
-    clauses += failed_with(c, filters)
-    if filters.ambiguous is not None:
-        doubtful = in_doubt(c.seq)
-        clauses.append(doubtful if filters.ambiguous else ~doubtful)
+    clauses += _attempt_clauses(c, filters)
     if filters.redrive is not None:
         clauses.append(brought_back(filters.redrive, c.seq, generation.c.generation == c.generation))
         clauses += _since_start(tx, filters.redrive)
@@ -298,6 +294,15 @@ def _dead_clauses(tx: Tx, filters: DeadFilter, *, counted: bool = False) -> list
     else:
         clauses += between(c.died_at, *when)
     return clauses + between(key, *keys)
+
+
+def _attempt_clauses(letter: Any, filters: DeadFilter) -> list[Clause]:
+    """Build the conditions that need a lookup of each dead letter's attempts."""
+    clauses = failed_with(letter, filters)
+    if filters.ambiguous is not None:
+        doubtful = in_doubt(letter.seq)
+        clauses.append(doubtful if filters.ambiguous else ~doubtful)
+    return clauses
 
 
 def _since_start(tx: Tx, redrive_id: str) -> list[Clause]:
