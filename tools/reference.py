@@ -312,7 +312,8 @@ def definition(title: str, item: Any, *, constructor: bool = True, level: int = 
         for one in function.parameters:
             one.default = default_value(one.default, one.annotation, function)
         keyword = "async def" if "async" in function.labels else "def"
-        yield f"```python\n{keyword} {function.signature(return_type=True)}: ...\n```"
+        signature = function.signature(return_type=True).replace("(/, ", "(")  # self is omitted
+        yield f"```python\n{keyword} {signature}: ...\n```"
     yield description(item) or MISSING
     if item.is_class and (bases := [base for base in item.resolved_bases if base.name in source()["redrive"].exports]):
         yield f"Subclass of `{bases[0].name}`."
