@@ -12,6 +12,9 @@ from redrive.errors import InvalidInput
 
 HEARD_US: Final = 2 * SECOND
 """Minimum delay from the first failure to opening. Workers report every 0.5 to 1.5 s, so all have reported by then."""
+_HEALTHY: Final = (OutcomeKind.DELIVERED, OutcomeKind.NO_OP, OutcomeKind.PERMANENT)
+_UNHEALTHY: Final = (OutcomeKind.RETRYABLE, OutcomeKind.UNKNOWN)
+_DESTINATION_WIDE: Final = (Category.TLS, Category.CREDENTIAL_REFUSED)
 _NO_HEALTH_SIGNAL: Final = frozenset(
     {
         Category.HTTP_429,  # handled by throttling the destination
@@ -136,11 +139,11 @@ def speaks(outcome: Outcome) -> bool | None:
     """Return True if the outcome indicates a healthy destination, False if unhealthy, or None if neither."""
     if outcome.category in _NO_HEALTH_SIGNAL:
         return None
-    if outcome.category in (Category.TLS, Category.CREDENTIAL_REFUSED):
+    if outcome.category in _DESTINATION_WIDE:
         return False  # affects every delivery to the destination, even if permanent for this one
-    if outcome.kind in (OutcomeKind.DELIVERED, OutcomeKind.NO_OP, OutcomeKind.PERMANENT):
+    if outcome.kind in _HEALTHY:
         return True  # a rejection still shows that the destination is up
-    if outcome.kind in (OutcomeKind.RETRYABLE, OutcomeKind.UNKNOWN):
+    if outcome.kind in _UNHEALTHY:
         return False
     return None
 

@@ -75,9 +75,7 @@ def decide(delivery: Standing, outcome: Outcome, policy: Policy, now: int, u: fl
     if outcome.kind in SUCCESS:
         disposition = AFTER_SUCCESS[outcome.kind]
         return Decision(disposition, Entry.ATTEMPT, outcome.category, delivery.attempt, flags=outcome.flags)
-    # Only local faults ever count. A pause, or waiting for a newer worker, may legitimately take a long time.
-    own_fault = outcome.kind is OutcomeKind.DEFERRED and outcome.category is Category.OWN_FAULT
-    if outcome.kind in UNCHARGED and not (own_fault and delivery.own_faults + 1 >= OWN_FAULTS_PER_ATTEMPT):
+    if outcome.kind in UNCHARGED and not _counts_as_attempt(delivery, outcome):
         decision = _deferred(delivery, outcome, min_delay_us)
     else:
         decision = _charged(delivery, outcome, policy, u)
@@ -86,6 +84,13 @@ def decide(delivery: Standing, outcome: Outcome, policy: Policy, now: int, u: fl
     if decision.disposition is Disposition.WAITING and now + decision.delay_us >= delivery.deadline_at:
         return replace(decision, disposition=Disposition.DEAD, cause=Cause.AGE_EXHAUSTED, hold=Hold.NONE)
     return decision
+
+
+def _counts_as_attempt(delivery: Standing, outcome: Outcome) -> bool:
+    """Return whether an attempt that never started uses the retry budget anyway."""
+    # Only local faults ever count. A pause, or waiting for a newer worker, may legitimately take a long time.
+    own_fault = outcome.kind is OutcomeKind.DEFERRED and outcome.category is Category.OWN_FAULT
+    return own_fault and delivery.own_faults + 1 >= OWN_FAULTS_PER_ATTEMPT
 
 
 def _deferred(delivery: Standing, outcome: Outcome, min_delay_us: int) -> Decision:
@@ -109,8 +114,8 @@ def _charged(delivery: Standing, outcome: Outcome, policy: Policy, u: float) -> 
     """Schedule a retry if the outcome and retry budget allow it, otherwise dead-letter the delivery."""
     # A handler that raises Retry has used its attempt, and may rely on the attempt number increasing.
     throttled = blocks(outcome) and not outcome.block_destination
-    told_to_wait = Flag.TOLD_TO_WAIT in outcome.flags or (throttled and not policy.count_throttled)
-    flags = outcome.flags | (Flag.TOLD_TO_WAIT if told_to_wait else Flag.NONE)
+    flags = outcome.flags | Flag.TOLD_TO_WAIT if throttled and not policy.count_throttled else outcome.flags
+    told_to_wait = bool(flags) and Flag.TOLD_TO_WAIT in flags
     used = delivery.attempt - 1 if told_to_wait else delivery.attempt
     unknown = outcome.kind is OutcomeKind.UNKNOWN
     # An earlier attempt's effect stays possible until something confirms it or rules it out.

@@ -236,12 +236,14 @@ def spent(tat_ns: int, interval_ns: int, now_us: int, used: int) -> int:
 
     Tokens are never refunded.
     """
-    return max(tat_ns, now_us * 1000) + used * interval_ns
+    now_ns = now_us * 1000
+    return (tat_ns if tat_ns > now_ns else now_ns) + used * interval_ns
 
 
 def refilled_at(tat_ns: int, interval_ns: int, burst: int, wanted: int) -> int:
     """Return the ledger time in microseconds at which ``wanted`` tokens, capped at the burst, are available."""
-    return -(-(tat_ns - (burst - min(wanted, burst)) * interval_ns) // 1000)
+    spare = burst - wanted if wanted < burst else 0
+    return -((spare * interval_ns - tat_ns) // 1000)
 
 
 def chunk(interval_ns: int, burst: int) -> int:

@@ -172,16 +172,18 @@ class Policy:
                 deliveries do not all retry at once.
         """
         ceiling = self.ceiling(attempt)
-        u = min(max(u, 0.0), 1.0) if u == u else 0.0  # NaN
+        if not 0.0 <= u <= 1.0:
+            u = 1.0 if u > 1.0 else 0.0  # NaN becomes 0
         spread = int(ceiling * u)
         if self.jitter is Jitter.FULL:
             backoff = spread
         elif self.jitter is Jitter.EQUAL:
             backoff = ceiling // 2 + int((ceiling - ceiling // 2) * u)
         else:
-            backoff = ceiling
+            backoff = int(ceiling)
             spread = 0
-        backoff = int(min(max(backoff, self.floor), self.cap))
+        if not self.floor <= backoff <= self.cap:
+            backoff = int(min(max(backoff, self.floor), self.cap))
         if retry_after is None:
             return backoff
         return max(backoff, min(max(retry_after, 0), self.retry_after_cap) + spread)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from heapq import heappop, heappush
-from typing import Any, TypeVarTuple
+from typing import Any, TypeVar
 
-Arguments = TypeVarTuple("Arguments")
+T = TypeVar("T")
 
 
 class Clock:
@@ -14,15 +14,18 @@ class Clock:
 
     def __init__(self) -> None:
         self.now = 0
-        self._calls: list[tuple[int, int, Callable[..., None], tuple[Any, ...]]] = []
+        self._calls: list[tuple[int, int, Callable[[Any], None], Any]] = []
         self._order = 0
 
-    def call_at(self, at: int, function: Callable[[*Arguments], None], *arguments: *Arguments) -> None:
-        """Schedule a call. Calls with the same time run in the order in which they were scheduled."""
+    def call_at(self, at: int, function: Callable[[T], None], argument: T) -> None:
+        """Schedule a call. Calls with the same time run in the order in which they were scheduled.
+
+        Every call has exactly one argument, because CPython cannot inline a call that unpacks its arguments.
+        """
         self._order += 1
-        heappush(self._calls, (at, self._order, function, arguments))
+        heappush(self._calls, (at, self._order, function, argument))
 
     def step(self) -> None:
         """Advance to the next call and run it."""
-        self.now, _, function, arguments = heappop(self._calls)
-        function(*arguments)
+        self.now, _, function, argument = heappop(self._calls)
+        function(argument)

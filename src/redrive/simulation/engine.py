@@ -10,7 +10,7 @@ from typing import Final
 
 from redrive.domain.decide import decide
 from redrive.domain.delivery import Cause, Disposition, Standing
-from redrive.domain.gates import FOREVER, blocks
+from redrive.domain.gates import FOREVER
 from redrive.domain.outcome import SUCCESS, WORKER_LOST, Outcome, OutcomeKind, confirmed, ruled_out
 from redrive.domain.policy import OnUnknown
 from redrive.errors import InvalidInput
@@ -55,19 +55,15 @@ def simulate(
 class _Delivery:
     number: int
     arrived_at: int
-    leased: bool = False
     finished: bool = False
     attempt: int = 0
     ambiguous: bool = False
-
-
-@dataclass(slots=True, eq=False)
-class _Attempt:
-    delivery: _Delivery
-    worker: Worker
-    started_at: int
-    jitter: float
-    is_probe: bool
+    # The remaining fields describe the current attempt.
+    leased: bool = False
+    started_at: int = 0
+    jitter: float = 0.0
+    is_probe: bool = False
+    outcome: Outcome = WORKER_LOST
 
 
 class _Run:
@@ -86,7 +82,7 @@ class _Run:
         self._due_first: deque[_Delivery] = deque()
         self._due_retries: deque[_Delivery] = deque()
         self._by_deadline: deque[_Delivery] = deque()
-        self._running: dict[int, _Attempt] = {}
+        self._running: dict[_Delivery, Worker] = {}
         self._wake_at = 0
         self._log = Log()
 
@@ -95,17 +91,17 @@ class _Run:
         clock.call_at(self._arrivals[0], self._arrive, 0)
         for termination in self._scenario.terminations:
             clock.call_at(termination.at, self._terminate, termination.workers)
-        steps = 0
-        while len(log.ends) < count:
-            clock.step()
-            if self._due_first or self._due_retries:
-                self._dispatch()
-            steps += 1
-            if steps % _STEPS_PER_UPDATE == 0:
-                self._check_size()
-                progress(len(log.ends))
-        progress(count)
-        log.admitted = self._receiver.admitted
+        first, retries, ends = self._due_first, self._due_retries, log.ends
+        while len(ends) < count:
+            self._check_size()
+            for _ in range(_STEPS_PER_UPDATE):
+                clock.step()
+                if first or retries:
+                    self._dispatch()
+                if len(ends) == count:
+                    break
+            progress(len(ends))
+        log.admitted, log.throttled = self._receiver.admitted, self._throttle.throttled
         log.duplicates, log.breaker_openings = self._receiver.duplicates, self._throttle.openings
         log.cold_starts, log.uptime = self._fleet.cold_starts, self._fleet.uptime()
         return log
@@ -122,14 +118,14 @@ class _Run:
     def _arrive(self, number: int) -> None:
         clock = self._clock
         if not self._by_deadline:
-            clock.call_at(clock.now + self._policy.max_age, self._expire)
+            clock.call_at(clock.now + self._policy.max_age, self._expire, None)
         delivery = _Delivery(number, clock.now)
         self._due_first.append(delivery)
         self._by_deadline.append(delivery)
         if number + 1 < len(self._arrivals):
             clock.call_at(self._arrivals[number + 1], self._arrive, number + 1)
 
-    def _expire(self) -> None:
+    def _expire(self, _: None) -> None:
         """Dead-letter the waiting deliveries that have reached ``max_age``, as the reaper does."""
         queue, max_age = self._by_deadline, self._policy.max_age
         while queue and queue[0].arrived_at + max_age <= self._clock.now:
@@ -137,7 +133,7 @@ class _Run:
             if not (delivery.finished or delivery.leased):
                 self._dead_letter(delivery, Cause.AGE_EXHAUSTED)
         if queue:
-            self._clock.call_at(queue[0].arrived_at + max_age, self._expire)
+            self._clock.call_at(queue[0].arrived_at + max_age, self._expire, None)
 
     def _dispatch(self) -> None:
         """Start as many due deliveries as the limits and the free slots allow."""
@@ -150,10 +146,11 @@ class _Run:
             elif (opens_at := self._throttle.opens_at()) > self._clock.now:
                 if opens_at not in (self._wake_at, FOREVER):
                     self._wake_at = opens_at
-                    self._clock.call_at(opens_at, lambda: None)  # a dispatch follows every call
+                    self._clock.call_at(opens_at, lambda _: None, None)  # a dispatch follows every call
                 return
             elif not self._fleet.available:
-                self._fleet.scale_up(min(len(first) + len(retries), self._throttle.room()))
+                if self._fleet.unstarted:
+                    self._fleet.scale_up(min(len(first) + len(retries), self._throttle.room()))
                 return
             elif retries and (not first or self._lanes.wants(1).retry):
                 self._start(retries.popleft())
@@ -162,17 +159,17 @@ class _Run:
 
     def _start(self, delivery: _Delivery) -> None:
         now = self._clock.now
-        delivery.leased = True
+        delivery.leased, delivery.started_at = True, now
         delivery.attempt += 1
         draws = self._receiver.draw(delivery.number)
         if delivery.ambiguous and self._policy.on_unknown is OnUnknown.CONFIRM:
-            outcome, duration = self._confirm_then_send(delivery.number, draws)
+            delivery.outcome, duration = self._confirm_then_send(delivery.number, draws)
         else:
-            outcome, duration = self._receiver.respond(delivery.number, now, draws)
-        attempt = _Attempt(delivery, self._fleet.acquire(), now, draws.jitter, self._throttle.start())
-        self._running[delivery.number] = attempt
+            delivery.outcome, duration = self._receiver.respond(delivery.number, now, draws)
+        delivery.jitter, delivery.is_probe = draws.jitter, self._throttle.start()
+        self._running[delivery] = worker = self._fleet.acquire()
         self._log.starts.append(now)
-        self._clock.call_at(now + duration, self._finish, attempt, outcome)
+        self._clock.call_at(now + duration, self._finish, (delivery, worker))
 
     def _confirm_then_send(self, number: int, draws: Draws) -> tuple[Outcome, int]:
         """Check for an earlier effect, which takes as long as a request, and send only if there was none."""
@@ -182,43 +179,42 @@ class _Run:
         outcome, duration = self._receiver.respond(number, now, draws)
         return ruled_out(outcome), check + duration
 
-    def _finish(self, attempt: _Attempt, outcome: Outcome) -> None:
-        if not attempt.worker.stopped:
-            self._stop_running(attempt)
-            self._fleet.release(attempt.worker)
-            self._record(attempt, outcome)
+    def _finish(self, attempt: tuple[_Delivery, Worker]) -> None:
+        delivery, worker = attempt
+        if not worker.stopped:
+            self._stop_running(delivery)
+            self._fleet.release(worker)
+            self._record(delivery)
 
-    def _stop_running(self, attempt: _Attempt) -> None:
-        del self._running[attempt.delivery.number]
-        self._log.busy += self._clock.now - attempt.started_at
+    def _stop_running(self, delivery: _Delivery) -> None:
+        del self._running[delivery]
+        self._log.busy += self._clock.now - delivery.started_at
 
     def _terminate(self, workers: int) -> None:
         """Kill workers. Their attempts end when the leases expire, which were extended after every third of a lease."""
         self._fleet.kill(workers)
         now, lease = self._clock.now, self._scenario.workers.lease
-        for attempt in [one for one in self._running.values() if one.worker.stopped]:
-            self._stop_running(attempt)
-            extended_at = now - (now - attempt.started_at) % (lease // 3)
-            self._clock.call_at(extended_at + lease, self._record, attempt, WORKER_LOST)
+        for delivery in [one for one, worker in self._running.items() if worker.stopped]:
+            self._stop_running(delivery)
+            delivery.outcome = WORKER_LOST
+            extended_at = now - (now - delivery.started_at) % (lease // 3)
+            self._clock.call_at(extended_at + lease, self._record, delivery)
 
-    def _record(self, attempt: _Attempt, outcome: Outcome) -> None:
+    def _record(self, delivery: _Delivery) -> None:
         """Apply an outcome as the ledger does, which calls :func:`decide` for everything but a plain success."""
-        now, log, policy, delivery = self._clock.now, self._log, self._policy, attempt.delivery
-        self._throttle.finish(outcome, now - attempt.started_at, attempt.jitter)
-        if attempt.is_probe:
-            self._throttle.finish_probe(outcome, attempt.started_at + self._scenario.workers.lease)
+        now, log, policy, outcome = self._clock.now, self._log, self._policy, delivery.outcome
+        self._throttle.finish(outcome, now - delivery.started_at, delivery.jitter)
+        if delivery.is_probe:
+            self._throttle.finish_probe(outcome, delivery.started_at + self._scenario.workers.lease)
         if outcome.kind in SUCCESS:
             delivery.finished = True
             log.latencies.append(now - delivery.arrived_at)
             log.ends.append(now)
             return
         log.unknown += outcome.kind is OutcomeKind.UNKNOWN
-        log.throttled += blocks(outcome)
         deadline = delivery.arrived_at + policy.max_age
-        before = Standing(
-            Disposition.LEASED, delivery.attempt, policy.max_attempts, deadline, ambiguous=delivery.ambiguous
-        )
-        after = decide(before, outcome, policy, now, attempt.jitter)
+        before = Standing(Disposition.LEASED, delivery.attempt, policy.max_attempts, deadline, 0, delivery.ambiguous)
+        after = decide(before, outcome, policy, now, delivery.jitter)
         delivery.leased, delivery.attempt, delivery.ambiguous = False, after.attempt, after.ambiguous
         if after.cause is None:
             self._clock.call_at(now + after.delay_us, self._due_retries.append, delivery)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import enum
-import math
 from collections import deque
 from dataclasses import dataclass
 
@@ -35,6 +34,7 @@ class Fleet:
 
     Attributes:
         available: Workers with a free slot, which take deliveries in turn.
+        unstarted: The number of further workers that the fleet may start.
         cold_starts: The number of workers that had to start during the run.
     """
 
@@ -47,6 +47,7 @@ class Fleet:
         self._uptime = 0
         self._counted_until = start
         self.available = deque(self._running)
+        self.unstarted = settings.count - len(self._running)
         self.cold_starts = 0
 
     def uptime(self) -> int:
@@ -72,18 +73,18 @@ class Fleet:
         if worker.busy == self._settings.slots:
             self.available.append(worker)
         worker.busy -= 1
-        if not worker.busy:
+        if not (worker.busy or self._is_warm):
             self._idle(worker)
 
     def scale_up(self, waiting: int) -> None:
         """Start enough workers for ``waiting`` more attempts, up to the size of the fleet."""
         settings = self._settings
-        wanted = min(math.ceil(waiting / settings.slots), settings.count - len(self._running))
-        while self._starting < wanted:
+        while self.unstarted and self._starting * settings.slots < waiting:
             self._count_uptime()
+            self.unstarted -= 1
             self._starting += 1
             self.cold_starts += 1
-            self._clock.call_at(self._clock.now + settings.startup, self._ready)
+            self._clock.call_at(self._clock.now + settings.startup, self._ready, Worker())
 
     def kill(self, count: int) -> None:
         """Stop the ``count`` oldest workers at once. A warm fleet replaces them."""
@@ -92,8 +93,7 @@ class Fleet:
         if self._is_warm:
             self.scale_up(self._settings.count * self._settings.slots)
 
-    def _ready(self) -> None:
-        worker = Worker()
+    def _ready(self, worker: Worker) -> None:
         self._starting -= 1
         self._running.append(worker)
         self.available.append(worker)
@@ -120,6 +120,7 @@ class Fleet:
     def _stop(self, worker: Worker) -> None:
         self._count_uptime()
         worker.stopped = True
+        self.unstarted += 1
         self._running.remove(worker)
         if worker.busy < self._settings.slots:
             self.available.remove(worker)

@@ -153,10 +153,13 @@ def _percentile(ordered: Sequence[int], percent: int) -> int | None:
 
 def _timeline(arrivals: Sequence[int], log: Log) -> list[Sample]:
     """Sample the run evenly while deliveries arrive, and then at growing intervals."""
-    times = [arrivals[0]]
-    while times[-1] < log.ends[-1]:
-        step = max(arrivals[-1] - arrivals[0], times[-1] - arrivals[0], SECOND) // _POINTS
-        times.append(min(times[-1] + step, log.ends[-1]))
+    start, end = arrivals[0], log.ends[-1]
+    period = max(arrivals[-1] - start, SECOND)
+    times, at = [], start
+    while at < end:
+        times.append(at)
+        at += (at - start if at - start > period else period) // _POINTS
+    times.append(end)
     return [
         Sample(at, bisect_right(arrivals, at) - bisect_right(log.ends, at), bisect_right(log.starts, at))
         for at in times

@@ -7,6 +7,7 @@ and ``tests/sim/test_simulation_agreement.py`` compares the two.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Final
 
 from redrive.domain.breaker import BreakerRules, BreakerState, Seen, Window, judge_breaker, speaks
 from redrive.domain.gates import FOREVER, UNSAID_US, Breaker, Limit, blocked_until, blocks, paced
@@ -16,6 +17,8 @@ from redrive.ledger.limits.adaptive_rate import QUIET_US, STEP_US
 from redrive.simulation.bucket import Bucket
 from redrive.simulation.clock import Clock
 from redrive.worker.tally import ASKS, INTERVAL_S
+
+_REPORT_US: Final = int(INTERVAL_S * SECOND)
 
 
 @dataclass(slots=True)
@@ -29,7 +32,12 @@ class _Tally:
 
 
 class Throttle:
-    """Decides when attempts may start. ``openings`` counts how often the closed circuit breaker opened."""
+    """Decides when attempts may start.
+
+    Attributes:
+        openings: How often the closed circuit breaker opened.
+        throttled: The number of 429 responses.
+    """
 
     def __init__(self, clock: Clock, limit: Limit, rules: BreakerRules, retry_after_cap: int) -> None:
         self._clock = clock
@@ -42,10 +50,12 @@ class Throttle:
         self._blocked_until = 0
         self._state = BreakerState()
         self._open_until = 0
-        self._window: Window | None = None
+        self._window_since: int | None = None
+        self._window_succeeded = self._window_failed = 0
         self._tally = _Tally()
         self._reports_left = 0
         self.openings = 0
+        self.throttled = 0
 
     def opens_at(self) -> int:
         """Return the earliest start of the next attempt, or ``FOREVER`` if a running attempt must finish first."""
@@ -81,6 +91,7 @@ class Throttle:
             if duration > tally.longest:
                 tally.longest = duration
         elif blocks(outcome):
+            self.throttled += 1
             tally.throttled += not outcome.retry_after_us
             if outcome.retry_after_us or not (self._adapts and self._bucket):
                 wait = min(outcome.retry_after_us or UNSAID_US, self._retry_after_cap)
@@ -97,24 +108,25 @@ class Throttle:
             self._judge(Window(0, 0), Seen(started, None) if healthy else Seen(None, started))
 
     def _schedule_report(self) -> None:
-        self._clock.call_at(self._clock.now + int(INTERVAL_S * SECOND), self._report)
+        self._clock.call_at(self._clock.now + _REPORT_US, self._report, self._tally)
 
-    def _report(self) -> None:
-        now, window = self._clock.now, self._window
-        tally, self._tally = self._tally, _Tally()
-        if self._adapts:
+    def _report(self, tally: _Tally) -> None:
+        now, since, rules = self._clock.now, self._window_since, self._rules
+        if self._adapts and (self._bucket or tally.throttled):
             self._adapt(tally)
         self._reports_left -= 1
-        if tally.failed or (window and window.since >= now - self._rules.window_us):
-            if window is None or window.since < self._rules.window_start(now, tally.longest):
-                window = Window(0, 0, now)
-            self._window = window = Window(
-                window.succeeded + tally.succeeded, window.failed + tally.failed, window.since
-            )
-            if window.failed >= self._rules.share * self._rules.volume:  # fewer failures cannot open the breaker
-                self._judge(window, Seen())
+        is_recent = since is not None and since >= now - rules.window_us
+        if tally.failed or is_recent:
+            if since is None or (not is_recent and since < rules.window_start(now, tally.longest)):
+                self._window_since = since = now
+                self._window_succeeded = self._window_failed = 0
+            self._window_succeeded += tally.succeeded
+            self._window_failed += tally.failed
+            if self._window_failed >= rules.share * rules.volume:  # fewer failures cannot open the breaker
+                self._judge(Window(self._window_succeeded, self._window_failed, since), Seen())
                 if tally.failed:
                     self._reports_left = ASKS  # the breaker may still open without further results
+        tally.succeeded = tally.failed = tally.throttled = tally.longest = 0
         if self._reports_left:
             self._schedule_report()
 
@@ -123,13 +135,13 @@ class Throttle:
             self.openings += self._state.breaker is Breaker.CLOSED
             self._state = BreakerState(move.breaker, self._clock.now, move.opens)
             self._open_until = move.until
-            self._window = None
+            self._window_since = None
 
     def _adapt(self, tally: _Tally) -> None:
         """Update the adaptive rate limit, which follows 429 responses without Retry-After."""
         now, bucket = self._clock.now, self._bucket
         if bucket is None:
-            rate = paced(None, tally.succeeded, tally.throttled) if tally.throttled else None
+            rate = paced(None, tally.succeeded, tally.throttled)
         elif now >= self._adapted_at + QUIET_US:
             rate = None
         elif now >= self._adapted_at + STEP_US and (tally.succeeded or tally.throttled):

@@ -28,6 +28,7 @@ _KEY: Final = struct.Struct("<3Q")
 _DRAWS: Final = struct.Struct("<4I")
 _SCALE: Final = 2.0**-32
 _QUANTILES: Final = 2048
+_MAX_SHARED_DRAWS: Final = 100_000
 
 
 def _latencies(destination: Destination) -> list[int]:
@@ -46,6 +47,7 @@ class Workload:
         latencies: Evenly spaced quantiles of the destination's latency.
         invalid: The deliveries that the destination always rejects.
         recovering: The deliveries that fail until they recover.
+        draws: The random values that earlier runs have computed, by delivery and request number.
     """
 
     def __init__(self, scenario: Scenario) -> None:
@@ -55,6 +57,7 @@ class Workload:
         self.latencies = _latencies(scenario.destination)
         self.invalid: set[int] = set()
         self.recovering: dict[int, Recovery] = {}
+        self.draws: dict[tuple[int, int], Draws] = {}
         recovery = scenario.failures.recovery
         bounds = list(accumulate((group.share for group in recovery), initial=scenario.failures.invalid))
         for delivery in range(len(self.arrivals)):
@@ -99,11 +102,16 @@ class Receiver:
 
     def draw(self, delivery: int) -> Draws:
         """Return the random values of a delivery's next attempt."""
-        self._requests[delivery] += 1
-        key = _KEY.pack(self._scenario.seed, delivery, self._requests[delivery])
-        quantile, outage, failure, jitter = _DRAWS.unpack_from(blake2s(key).digest())
-        latency = self._workload.latencies[quantile * _QUANTILES >> 32]
-        return Draws(latency, outage * _SCALE, failure * _SCALE, jitter * _SCALE)
+        self._requests[delivery] = request = self._requests[delivery] + 1
+        shared = self._workload.draws
+        if (draws := shared.get((delivery, request))) is None:
+            key = _KEY.pack(self._scenario.seed, delivery, request)
+            quantile, outage, failure, jitter = _DRAWS.unpack_from(blake2s(key).digest())
+            latency = self._workload.latencies[quantile * _QUANTILES >> 32]
+            draws = Draws(latency, outage * _SCALE, failure * _SCALE, jitter * _SCALE)
+            if len(shared) < _MAX_SHARED_DRAWS:
+                shared[delivery, request] = draws
+        return draws
 
     def confirm(self, delivery: int, now: int, draws: Draws) -> bool | None:
         """Return whether a delivery has taken effect, or None if an outage prevents the check."""
