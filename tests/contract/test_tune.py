@@ -19,6 +19,7 @@ from redrive.ledger.queries.filters import DeadFilter
 from redrive.ledger.stats import attempt_history
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.recovery.preview import Selection
+from redrive.rehearsal.names import TENANT
 from redrive.simulation.scenario import load
 
 STEP = 10 * MINUTE
@@ -95,6 +96,7 @@ def test_permanent_failures_give_no_recommendation(here):
     assert (found["verdict"], found["change"], found["totals"]["rejected_first"]) == ("no_retryable_failures", None, 6)
 
 
+@pytest.mark.promise("tune-admits-uncertainty")
 def test_one_long_outage_is_one_observation(here):
     run_jobs(here, [[1]] * 33, replace(STEADY, max_attempts=40), down_for=32 * STEP)
     found = tuned(here)
@@ -102,12 +104,14 @@ def test_one_long_outage_is_one_observation(here):
 
 
 @on_sqlite
+@pytest.mark.promise("tune-admits-uncertainty")
 def test_a_tail_beyond_the_current_cap_is_reported_as_cut_off(here):
     run_jobs(here, [[2, 3, 4]] * 32, replace(STEADY, max_attempts=3))
     found = tuned(here)
     assert (found["verdict"], found["recommendation"]) == ("cut_off", None)
 
 
+@pytest.mark.promise("tune-only-advises")
 def test_the_recommended_command_applies_the_budget(here, monkeypatch):
     flaky_destination(here)
     for outcomes in ([OK], [BUSY, OK], [BUSY, OK], [OK]):
@@ -121,7 +125,7 @@ def test_the_recommended_command_applies_the_budget(here, monkeypatch):
     command = ok(*arguments(here)).out.splitlines()[-1]
     ok(*shlex.split(command.replace("${LEDGER_URL:?}", here.app.url))[1:])
     applied = here.app.destinations.get("crm", tenant="acme").settings.policy
-    assert applied == replace(QUICK, max_attempts=3, cap="2s", max_age="5s")
+    assert applied == replace(QUICK, max_attempts=3, cap="2s", max_age="1h")
     send(here, BUSY, BUSY, OK)
     again = tuned(here)
     assert (again["change"]["kind"], again["failures"]["recovered"]) == ("none", 33)
@@ -182,6 +186,7 @@ def test_dead_letters_that_outlive_retention_do_not_bias_the_estimate(here):
 
 
 @on_sqlite
+@pytest.mark.promise("tune-scenario-is-anonymous")
 def test_the_saved_scenario_and_report_contain_the_recommendation(here, tmp_path):
     flaky_destination(here)
     ok("limit", "set", *arguments(here)[1:], "--destination", "crm", "--rate", "5/s", "--reason", "quota")
@@ -191,8 +196,20 @@ def test_the_saved_scenario_and_report_contain_the_recommendation(here, tmp_path
     assert scenario.limits.rate.per_second == 5
     assert not any(private in scenario.source for private in ("crm", "acme", "example.com", "E-1"))
     page = (tmp_path / "crm.html").read_text()
+    assert page.rindex("Note:") < page.index("redrive destination change")
     assert (page.count("<svg"), page.count("Recommended cap: 3")) == (3, 1)
     assert run(*arguments(here, "-o", "json", "--save-scenario", "crm.toml")).error["param"] == "save_scenario"
+
+
+@on_sqlite
+def test_rehearsals_are_left_out(here):
+    here.destination("crm")
+    send(here, OK)
+    settings = here.app.destinations.get("crm", tenant="acme").settings
+    here.app.destinations.add(TENANT, settings, tenant=TENANT)
+    assert here.app.publish("order.paid", {}, event_id="staged", tenant=TENANT).deliveries
+    here.desk.attempt(OK)
+    assert tuned(here, "--save-scenario", "crm.toml")["destination"] == "crm"
 
 
 @on_sqlite

@@ -328,6 +328,7 @@ def test_destination_gets_the_same_event_twice(
 
 
 @SQLITE_ONLY
+@pytest.mark.promise("rehearsal-needs-confirmation")
 def test_destination_needs_confirmation_and_obeys_ssrf_rules(crm: cli_rig.Receiver) -> None:
     assert run("rehearse", "--destination", "crm").code == 3
     assert run("rehearse", "--destination", "crm", "--yes", "--no-allow-http").code == 1

@@ -153,6 +153,7 @@ def beat_on_the_loop(heartbeat: Heartbeat) -> None:
         *(pytest.param(*case, marks=pytest.mark.full) for case in FULL),
     ],
 )
+@pytest.mark.promise("simulation-agrees")
 def test_simulation_agrees_with_real_workers(
     name: str, policy: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -126,6 +126,7 @@ def test_random_failures_and_latency_have_the_requested_distribution() -> None:
     assert measured == pytest.approx((1500, 500, SECOND, 5 * SECOND), rel=0.1)
 
 
+@pytest.mark.promise("simulation-is-reproducible")
 def test_results_depend_only_on_the_scenario_and_its_seed() -> None:
     scenario = load("sweep")
     assert simulate(scenario) == simulate(scenario) != simulate(replace(scenario, seed=2))

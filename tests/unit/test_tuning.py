@@ -11,7 +11,7 @@ import pytest
 from redrive import Policy, Redrive
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.delivery import Disposition
-from redrive.domain.units import DAY, HOUR, MINUTE, SECOND
+from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.insight.tuning.advice import advise
 from redrive.insight.tuning.history import History
 from redrive.insight.tuning.recovery import Recovery
@@ -122,11 +122,18 @@ def test_failures_that_never_recover_give_no_advice():
 
 def test_the_age_budget_covers_deliveries_that_waited_without_failing():
     story = Story(["-+"] * 40)
-    assert advise(story.recovery).recommendation.max_age_us <= MINUTE
+    assert advise(story.recovery).recommendation.max_age_us == HOUR
     story.add("+", wait=5 * HOUR)
     assert advise(story.recovery).recommendation.max_age_us == 6 * HOUR
     story.add("", cause="age_exhausted")
     assert advise(story.recovery).recommendation.max_age_us == 2 * DAY
+
+
+@pytest.mark.promise("tune-age-floor")
+@pytest.mark.parametrize(("current", "recommended"), [("2d", HOUR), ("90s", 90 * SECOND)])
+def test_quick_recoveries_do_not_make_deliveries_expire_during_a_restart(current, recommended):
+    recovery = Recovery(Story(["-+"] * 40).history, replace(POLICY, max_age=current))
+    assert advise(recovery).recommendation.max_age_us == recommended
 
 
 def test_failures_with_another_backoff_are_left_out():

@@ -23,6 +23,7 @@ from redrive.insight.tuning.history import History, read_histories
 from redrive.insight.tuning.recovery import Recovery
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.stats.attempt_history import Selection
+from redrive.rehearsal.names import TENANTS as REHEARSAL_TENANTS
 from redrive.simulation import report
 from redrive.simulation.tuning import change, page
 from redrive.simulation.tuning.export import scenario_text
@@ -103,7 +104,7 @@ def tune(
     filters = DeliveryFilter(destination=destination_id(session, destination, tenant), handler=handler, tenant=tenant)
     selection = Selection(filters.destination, handler, tenant, read_past(since, session.now(), "since") or 0)
     with out.progress("reading deliveries") as progress:
-        histories = read_histories(ledger, selection, progress=progress)
+        histories = _without_rehearsals(session, read_histories(ledger, selection, progress=progress))
     if not histories:
         if unknown := session.operations.naming.unknown(filters):
             raise unknown
@@ -124,6 +125,12 @@ def tune(
     else:
         out.records(finding.as_dict() for finding in findings)
     return 0
+
+
+def _without_rehearsals(session: Session, histories: list[History]) -> list[History]:
+    destinations = session.app().destinations
+    staged = {one.destination_id for tenant in REHEARSAL_TENANTS for one in destinations.list(tenant=tenant)}
+    return [history for history in histories if staged.isdisjoint(history.timelines)]
 
 
 def _analyse(session: Session, history: History, target: float, touch_cost: int) -> Finding:

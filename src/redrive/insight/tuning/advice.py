@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from redrive.domain.policy import Policy
+from redrive.domain.units import HOUR
 from redrive.insight.tuning.history import Fate
 from redrive.insight.tuning.recovery import AGES_US, EXHAUSTED, MIN_INCIDENTS, Recovery, age_bracket
 from redrive.insight.tuning.survival import EPSILON, interval
@@ -15,6 +16,8 @@ from redrive.ledger.records import Record
 from redrive.ledger.times import span, utc
 
 TARGET: Final = 0.99
+_MIN_AGE_US: Final = HOUR
+"""Never lower ``max_age`` below this, so that deliveries outlast a deployment, an expired lease or an open breaker."""
 _PLATEAU: Final = 3
 """Attempts that must be observed beyond a cap before the remaining failures are considered persistent."""
 _BLOCKED_SHARE: Final = 0.25
@@ -164,7 +167,7 @@ def _budget(recovery: Recovery, attempts: int, target: float) -> Budget:
     return Budget(
         max_attempts=attempts,
         cap_us=ceiling,
-        max_age_us=max_age,
+        max_age_us=max(max_age, min(recovery.policy.max_age, _MIN_AGE_US)),
         attempts_interval=interval(one.reaches(target) for one in recovery.resamples),
         captured=round(curve.recovered[attempts] / curve.recovered[-1], 6),
         attempts_saved=int(sum(recovery.counts.at_risk()[attempts + 1 :])),
@@ -193,7 +196,7 @@ def _risks(recovery: Recovery, budget: Budget, target: float) -> Iterator[Caveat
         yield Caveat(
             "shorter_age",
             f"Deliveries would also expire after {span(budget.max_age_us)} in a backlog, behind a circuit breaker or "
-            "without a worker. Keep the current max_age unless late deliveries are useless.",
+            "without a worker. If they must survive longer waits, keep your current max_age when you apply the change.",
         )
     lost = budget.recoveries_lost / recovery.fates[Fate.RECOVERED]
     if lost > 2 * (1 - target):

@@ -38,11 +38,11 @@ def render(findings: list[Finding]) -> report.Html:
 
 def _details(finding: Finding) -> Iterator[report.Html]:
     yield report.paragraph(" ".join(finding.conclusion()))
+    yield from (report.paragraph(f"Note: {caveat.message}") for caveat in finding.advice.caveats)
     if finding.change is not None:
         yield report.paragraph(finding.change.instruction)
         if finding.change.text:
             yield report.code(finding.change.text)
-    yield from (report.paragraph(f"Note: {caveat.message}") for caveat in finding.advice.caveats)
     if finding.recovery.recovered_incidents:
         charts = (
             (
