@@ -62,7 +62,8 @@ def judged(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
     for seq, view in found:
         rows, verdict, ambiguity = known_of[seq]
         category = view.last_category if isinstance(view, DeliveryView) else view.category
-        known = (verdict, known_of[seq].ambiguous, ambiguity, *_last_result(rows, view.generation, category))
+        status, error, location = _last_result(rows, view.generation, category)
+        known = (verdict, known_of[seq].ambiguous, ambiguity, status, error, location)
         for name, value in zip(_DERIVED, known, strict=True):
             object.__setattr__(view, name, value)  # the view is not shared yet, and copying would dominate the cost
         if isinstance(view, DeliveryView):
