@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable
-from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, Unpack, overload
+from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, Unpack, cast, overload
 
 from redrive.errors import ConfigError
 from redrive.runtime.registry import HandlerRegistry
@@ -80,7 +80,7 @@ class TaskRegistry(HandlerRegistry):
                 self.handler(task.name, **options)(handler_of(task))
             return task
 
-        return register if function is None else register(function)
+        return cast("TaskDecorator", register) if function is None else register(function)
 
 
 def _check_function(function: object) -> None:

@@ -38,7 +38,8 @@ class Codec:
             raise ConfigError(f"{name} is annotated with an ORM model", param=name, hint=_USE_AN_ID)
         try:
             # Pydantic rejects a config for a bare model or dataclass, but accepts it for a tuple that holds one.
-            adapter: TypeAdapter[Any] = TypeAdapter(GenericAlias(tuple, (annotation,)), config=_CONFIG)
+            wrapped: Any = GenericAlias(tuple, (annotation,))
+            adapter: TypeAdapter[Any] = TypeAdapter(wrapped, config=_CONFIG)
             adapter.rebuild()
         except PydanticUserError as exc:
             raise ConfigError(
