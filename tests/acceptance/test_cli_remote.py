@@ -123,6 +123,9 @@ def test_every_command_works_at_the_api_or_says_what_it_needs(far: Far, monkeypa
     schedules(far)
     sweeps(far)
     fleet(far)
+    assert far.same("resend", "--destination", "hooks")["selected"] > 0
+    far("destination", "remove", "lost", "--reason", "gone", "--yes")
+    assert [one["name"] for one in far.same("destination", "list", "--removed")["items"]] == ["lost~removed"]
     for name, more in AT_THE_LEDGER.items():
         refused = far(*name.split(), *more, code=2).err.splitlines()
         assert "direct database access" in refused[0], name

@@ -30,6 +30,8 @@ FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/destinations/{id:path}/settings", {"max_attempts": "9"}, Role.OPERATOR),
     ("/destinations/{id:path}/limits", {"rate": "5/s", "concurrency": ""}, Role.OPERATOR),
     ("/destinations/{id:path}/secret", {"secret": "env:PORTAL_SECRET"}, Role.ADMIN),
+    ("/destinations/{id:path}/remove", {}, Role.OPERATOR),
+    ("/resends", {}, Role.OPERATOR),
     ("/pauses", {"kind": "all"}, Role.OPERATOR),
     ("/redrives", {"rate": "1", "canary": "0", "halt": "5", "attempts": "1"}, Role.OPERATOR),
     ("/redrives/halt", {}, Role.OPERATOR),
@@ -66,7 +68,8 @@ class Office:
     def post(self, person: TestClient, path: str, filled: Mapping[str, str]) -> int:
         """Submit a form and return the response status."""
         thing = path.split("/")[1]
-        at = path.replace("{id:path}", self.ids[thing]).replace("{id}", self.ids[thing])
+        one = self.ids.get(thing, "")
+        at = path.replace("{id:path}", one).replace("{id}", one)
         return person.post(at, data={"reason": "x", **filled}, follow_redirects=False).status_code
 
     def stands(self) -> list[Any]:

@@ -142,7 +142,7 @@ class Api:
             raise Unauthenticated(
                 "missing token; send the header Authorization: Bearer TOKEN",
                 param="authorization",
-                hint="create a token: redrive token create",
+                hint="create a token: redrive token create --role operator",
             )
         looking = asyncio.get_running_loop().run_in_executor(self._token_pool, self._app.tokens.actor, secret.strip())
         return await looking

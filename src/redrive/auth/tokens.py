@@ -165,7 +165,9 @@ class Tokens:
             )
             if kind == "link" and not tx.run(sql("token_use"), (number, now, name)):
                 raise Unauthenticated(
-                    "the link was already used", param="token", hint="create a token: redrive token create"
+                    "the link was already used",
+                    param="token",
+                    hint="create a token: redrive token create --role operator",
                 )
             ends = now + SESSION if kind == "link" else min(now + SESSION, expires_at)
             parent = number if kind == "token" else None
@@ -233,14 +235,20 @@ def _valid_row(tx: Tx, now: int, secret: str, kinds: Sequence[str]) -> Any:
     """Return the row for a currently valid secret, or raise :class:`Unauthenticated`."""
     rows = tx.rows(sql("token_find"), (_digest(secret),))
     if not rows or rows[0][1] not in kinds:
-        raise Unauthenticated("unknown token", param="token", hint="create a token: redrive token create")
+        raise Unauthenticated(
+            "unknown token", param="token", hint="create a token: redrive token create --role operator"
+        )
     _, kind, *_, expires_at, ended_at = rows[0]
     if ended_at is not None:
         how = "was already used" if kind == "link" else "was revoked"
-        raise Unauthenticated(f"the {kind} {how}", param="token", hint="create a new token: redrive token create")
+        raise Unauthenticated(
+            f"the {kind} {how}", param="token", hint="create a new token: redrive token create --role operator"
+        )
     if expires_at <= now:
         ran_out = iso(expires_at)[:16].replace("T", " ")
         raise Unauthenticated(
-            f"the {kind} expired on {ran_out}", param="token", hint="create a new token: redrive token create"
+            f"the {kind} expired on {ran_out}",
+            param="token",
+            hint="create a new token: redrive token create --role operator",
         )
     return rows[0]

@@ -21,6 +21,7 @@ from redrive.ledger.queries.criteria import (
     DeliveryFilter,
     plain,
 )
+from redrive.ledger.tables.destinations import REMOVED
 
 ALL_PAGE: Final = 500
 """Page size used with ``--all``."""
@@ -120,7 +121,8 @@ def destination_id(session: Session, name: str | None, tenant: str | None) -> st
     """Resolve a webhook destination's name to its ID. Other names, such as job destinations, are returned as is."""
     if name is None or name.startswith("dst_"):
         return name
-    found = [item for item in session.backend().destinations.list(tenant=tenant) if item.name == name]
+    registered = session.backend().destinations.list(tenant=tenant, removed=REMOVED in name)
+    found = [item for item in registered if item.name == name]
     if len(found) > 1:
         tenants = ", ".join(sorted(item.tenant for item in found))
         raise InvalidInput(

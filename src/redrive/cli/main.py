@@ -138,7 +138,13 @@ _SECTIONS: Final = {
         "envelope": "envelope",
     },
     "Control traffic": {"pause": "pause", "resume": "pause", "limit": "limit"},
-    "Recover dead letters": {"dead": "dead_import", "replay": "replay", "plan": "plan", "release": "release"},
+    "Recover dead letters": {
+        "dead": "dead_import",
+        "replay": "replay",
+        "resend": "resend",
+        "plan": "plan",
+        "release": "release",
+    },
     "Clean up your tables": {"sweep": "sweep", "retention": "retention"},
     "Administer the ledger": {
         "token": "token",

@@ -9,11 +9,14 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from redrive.client.http import Http
+from redrive.client.records import record
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.values import utc_us
 from redrive.errors import NotFound
+from redrive.ledger.tables.destinations import REMOVED
 from redrive.webhooks.destinations import Destination
 from redrive.webhooks.observation import Failure, Fault, Phase, Response
+from redrive.webhooks.removal import Removal
 from redrive.webhooks.settings import DestinationSettings
 
 if TYPE_CHECKING:
@@ -29,9 +32,9 @@ class RemoteDestinations:
     def __init__(self, http: Http) -> None:
         self._http = http
 
-    def list(self, *, tenant: str | None = None) -> list[Destination]:
-        """List the destinations of ``tenant``, or of all tenants if it is None."""
-        return [_destination(one) for one in self._http.pages("/destinations", tenant=tenant)]
+    def list(self, *, tenant: str | None = None, removed: bool = False) -> list[Destination]:
+        """List the destinations of ``tenant``, or of all tenants. With ``removed``, list only the removed ones."""
+        return [_destination(one) for one in self._http.pages("/destinations", tenant=tenant, removed=removed or None)]
 
     def get(self, name: str, *, tenant: str = "default") -> Destination:
         """Return a destination by name or ``dst_`` ID, or raise :class:`NotFound`.
@@ -40,7 +43,7 @@ class RemoteDestinations:
         """
         if name.startswith("dst_"):
             return _destination(self._http.get(f"/destinations/{name}"))
-        found = self.list(tenant=None if tenant == "default" else tenant)
+        found = self.list(tenant=None if tenant == "default" else tenant, removed=REMOVED in name)
         tenants = {one.tenant for one in found}
         whose = tenants.pop() if tenant == "default" and len(tenants) == 1 else tenant
         for one in found:
@@ -119,6 +122,15 @@ class RemoteDestinations:
     ) -> int:
         """Enable a destination and return the number of deliveries that are no longer held."""
         return int(self._do(name, tenant, "enable", {"reason": reason})["deliveries"])
+
+    def preview_removal(self, name: str, *, tenant: str = "default", actor: str = "") -> Removal:
+        """Count the deliveries that removing a destination would affect."""
+        found = self.get(name, tenant=tenant)
+        return record(Removal, self._http.get(f"/destinations/{found.destination_id}/remove/preview"))
+
+    def remove(self, name: str, *, reason: str, tenant: str = "default", actor: str = "") -> Removal:
+        """Remove a destination permanently, cancel its pending deliveries, and return the counts."""
+        return record(Removal, self._do(name, tenant, "remove", {"reason": reason}))
 
     def test(self, name: str, *, tenant: str = "default", actor: str = "", reason: str | None = None) -> Tried:
         """Have the server send one signed event of type ``redrive.test`` now."""

@@ -51,13 +51,16 @@ if TYPE_CHECKING:
     from redrive.producer.job_spec import JobSpec
     from redrive.producer.results import Job, Publication
     from redrive.recovery.dead_letters import Seen
+    from redrive.recovery.obstacles import Obstacle
     from redrive.recovery.plans import Difference, Item, Pacing
     from redrive.recovery.preview import Selection, Survey
     from redrive.recovery.releases import Reason
+    from redrive.recovery.resend import Resend
     from redrive.scheduling.schedules import OccurrenceView, ScheduleView
     from redrive.webhooks.destinations import Destination
     from redrive.webhooks.probe import Tried
     from redrive.webhooks.publish import Event
+    from redrive.webhooks.removal import Removal
     from redrive.webhooks.settings import DestinationSettings
 
 
@@ -126,7 +129,9 @@ class OperationsProtocol(Protocol):
 class DestinationsProtocol(Protocol):
     """Webhook destinations."""
 
-    def list(self, *, tenant: str | None = ...) -> list[Destination]: ...
+    def list(self, *, tenant: str | None = ..., removed: bool = ...) -> list[Destination]: ...
+    def preview_removal(self, name: str, *, tenant: str = ..., actor: str = ...) -> Removal: ...
+    def remove(self, name: str, *, reason: str, tenant: str = ..., actor: str = ...) -> Removal: ...
     def get(self, name: str, *, tenant: str = ...) -> Destination: ...
     def add(
         self, name: str, settings: DestinationSettings, *, tenant: str = ..., actor: str = ..., reason: str | None = ...
@@ -165,10 +170,10 @@ class DestinationsProtocol(Protocol):
 class PlansProtocol(Protocol):
     """Replay plans."""
 
-    def look(self, selection: Selection, *, actor: str = ...) -> Survey: ...
+    def look(self, selection: Selection | Resend, *, actor: str = ...) -> Survey: ...
     def create(
         self,
-        selection: Selection,
+        selection: Selection | Resend,
         *,
         reason: str,
         actor: str = ...,
@@ -200,6 +205,7 @@ class ReleasesProtocol(Protocol):
     ) -> RedriveView: ...
     def set_rate(self, redrive_id: str, rate: Rate, *, reason: str, actor: str = ...) -> RedriveView: ...
     def end(self, redrive_id: str, *, reason: str, actor: str = ...) -> RedriveView: ...
+    def obstacles(self, redrive_id: str, *, actor: str = ...) -> Sequence[Obstacle]: ...
     def reasons(self, redrive_id: str) -> Sequence[Reason]: ...
     def watch(
         self, redrive_id: str, *, stop: threading.Event, wait_s: float, seen: Callable[[RedriveView], None]

@@ -6,6 +6,7 @@ import base64
 import threading
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import asdict
 from typing import Any, Final
 
 from redrive.client.http import Http
@@ -15,10 +16,13 @@ from redrive.domain.gates import Rate
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import State
 from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.times import iso
 from redrive.recovery.dead_letters import Seen
+from redrive.recovery.obstacles import Obstacle
 from redrive.recovery.plans import Difference, Item, Pacing
 from redrive.recovery.preview import Selection, Survey
 from redrive.recovery.releases import Reason
+from redrive.recovery.resend import Resend
 
 _POLL_S: Final = 0.5
 
@@ -27,7 +31,14 @@ def _chosen(selection: Selection) -> dict[str, Any]:
     return dead_query(selection.filter)
 
 
-def _wanted(selection: Selection) -> dict[str, Any]:
+def _path(selection: Selection | Resend) -> str:
+    return "/resends" if isinstance(selection, Resend) else "/redrives"
+
+
+def _wanted(selection: Selection | Resend) -> dict[str, Any]:
+    if isinstance(selection, Resend):
+        times = {name: iso(at) for name in ("since", "until") if (at := getattr(selection, name)) is not None}
+        return {**asdict(selection), **times, "deliveries": list(selection.deliveries) or None}
     return {**_chosen(selection), "doubts_settled": selection.doubts_settled, "generations": selection.generations}
 
 
@@ -44,14 +55,14 @@ class _Redrives:
 class RemotePlans(_Redrives):
     """Blocking client for :class:`~redrive.recovery.plans.Plans`, which documents the arguments."""
 
-    def look(self, selection: Selection, *, actor: str = "") -> Survey:
+    def look(self, selection: Selection | Resend, *, actor: str = "") -> Survey:
         """Preview which dead letters a replay would include and exclude, without changing anything."""
-        shown = self._http.post("/redrives/preview", _wanted(selection), repeat=True)
+        shown = self._http.post(f"{_path(selection)}/preview", _wanted(selection), repeat=True)
         return record(Survey, {**shown, "letters": [(0, 0, False)] * shown["selected"]})
 
     def create(
         self,
-        selection: Selection,
+        selection: Selection | Resend,
         *,
         reason: str,
         actor: str = "",
@@ -68,7 +79,9 @@ class RemotePlans(_Redrives):
         how = pacing or Pacing()
         pace = {"rate": str(how.rate), "canary": how.canary, "halt_percent": how.halt_percent, "attempts": how.attempts}
         said = {"reason": reason, "digest": None if seen is None else seen.digest, "start": start, "attended": attended}
-        return record(RedriveView, self._http.post("/redrives", {**_wanted(selection), **pace, **said}))
+        if isinstance(selection, Resend):
+            del said["attended"]
+        return record(RedriveView, self._http.post(_path(selection), {**_wanted(selection), **pace, **said}))
 
     def rules(self) -> RecoveryRules:
         """Return the approval threshold. The result's other fields are defaults, not the server's values."""
@@ -143,6 +156,10 @@ class RemoteReleases(_Redrives):
     def reasons(self, redrive_id: str) -> Sequence[Reason]:
         """Count a replay's failed and skipped deliveries by reason."""
         return [record(Reason, one) for one in self._http.get(f"/redrives/{redrive_id}/reasons")["items"]]
+
+    def obstacles(self, redrive_id: str, *, actor: str = "") -> Sequence[Obstacle]:
+        """List the blocked destinations and missing workers that delay a running replay."""
+        return [record(Obstacle, one) for one in self._http.get(f"/redrives/{redrive_id}/obstacles")["items"]]
 
     def watch(
         self, redrive_id: str, *, stop: threading.Event, wait_s: float, seen: Callable[[RedriveView], None]

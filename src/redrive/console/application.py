@@ -31,6 +31,8 @@ from redrive.console.pages import (
     queues,
     redrive,
     redrives,
+    removal,
+    resend,
     settings,
     sweeps,
     workers,
@@ -64,6 +66,7 @@ PAGES: Final[Mapping[str, Page]] = {
     "/deliveries/{id}": delivery.show,
     "/destinations": destinations.listed,
     "/destinations/{id:path}/settings": settings.show,
+    "/destinations/{id:path}/remove": removal.show,
     "/destinations/{id:path}": destinations.show,
     "/errors": errors.listed,
     "/help": signs.show,
@@ -73,6 +76,7 @@ PAGES: Final[Mapping[str, Page]] = {
     "/redrives/making/{number}": plan.making,
     "/redrives/{id}.csv": redrive.download,
     "/redrives/{id}": redrive.show,
+    "/resends/new": resend.new,
     "/sweeps": sweeps.listed,
     "/sweeps/{id}": sweeps.show,
     "/queues": queues.listed,
@@ -93,6 +97,7 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/destinations/{id:path}/settings": Action(settings.change, settings.show, "change a destination"),
     "/destinations/{id:path}/limits": Action(settings.limit, settings.show, "change the limits of a destination"),
     "/destinations/{id:path}/secret": Action(settings.rotate, settings.show, "rotate a secret"),
+    "/destinations/{id:path}/remove": Action(removal.remove, removal.show, "remove a destination"),
     "/pauses": Action(pauses.resume, pauses.listed, "end a pause"),
     "/redrives": Action(plan.create, plan.new, "plan a replay"),
     "/redrives/halt": Action(redrives.halt_all, redrives.listed, "halt all replays"),
@@ -102,6 +107,7 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/redrives/{id}/resume": Action(redrive.resume, redrive.show, "resume a replay"),
     "/redrives/{id}/rate": Action(redrive.set_rate, redrive.show, "change the rate of a replay"),
     "/redrives/{id}/end": Action(redrive.end, redrive.show, "end a replay"),
+    "/resends": Action(resend.create, resend.new, "resend events"),
     "/sweeps/{id}/confirm": Action(sweeps.confirm, sweeps.show, "confirm a sweep"),
 }
 
@@ -113,7 +119,7 @@ OF_EVENTS: Final[frozenset[Page]] = frozenset(
         *(delivery.show, delivery.download, delivery.settle, delivery.hold, delivery.release, delivery.cancel),
         *(delivery.payload, errors.listed),
         *(redrives.listed, plan.new, plan.create, redrive.show, redrive.decide, redrive.start, redrive.halt),
-        *(redrive.resume, redrive.set_rate, redrive.end, redrives.halt_all, plan.making),
+        *(redrive.resume, redrive.set_rate, redrive.end, redrives.halt_all, plan.making, resend.new, resend.create),
     }
 )
 """Views available to users restricted by event type. The other views aggregate all event types."""

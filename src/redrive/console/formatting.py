@@ -68,6 +68,11 @@ REDRIVES: Final[Mapping[State, Sign]] = {
 }
 AWAITS: Final = Sign("todo", "warn", "awaiting approval")
 LEFT_OUT: Final[Mapping[str, tuple[str, str]]] = {
+    LeftOut.DESTINATION_REMOVED: ("Destination was removed", "Backfill another destination if needed"),
+    LeftOut.NOT_DELIVERED: ("Not delivered", "Retry or replay the delivery instead"),
+    LeftOut.UNSUBSCRIBED: ("Destination does not subscribe to the event type", "Change its subscriptions if needed"),
+    LeftOut.ALREADY_SENT: ("Destination already has a delivery of the event", "No action needed"),
+    LeftOut.PAYLOAD_DELETED: ("Payload deleted by ledger retention", "Publish it again with a new event ID"),
     LeftOut.APPLIED: ("Already took effect", "No action needed"),
     LeftOut.IN_DOUBT: ("May have taken effect, so held for review", "Check with the receiver, then include them"),
     LeftOut.ELSEWHERE: ("Already in another replay", "Start or reject that replay"),

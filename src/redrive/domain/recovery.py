@@ -41,6 +41,15 @@ class LeftOut(enum.StrEnum):
     """The imported Celery task has expired, so Celery would discard it."""
     UNKNOWN_ORIGIN = "unknown_origin"
     """The imported message failed in a queue that is not configured."""
+    DESTINATION_REMOVED = "destination_removed"
+    NOT_DELIVERED = "not_delivered"
+    """The delivery requested for a resend has not been delivered."""
+    UNSUBSCRIBED = "unsubscribed"
+    """The destination of a resend does not subscribe to the event type."""
+    ALREADY_SENT = "already_sent"
+    """The destination of a backfill already has a delivery of the event."""
+    PAYLOAD_DELETED = "payload_deleted"
+    """Ledger retention has deleted the payload of the event to resend."""
 
 
 class Facts(NamedTuple):
@@ -57,7 +66,7 @@ class Facts(NamedTuple):
     recognised: bool = True
     """Whether a duplicate can be detected. True for webhooks, which carry their ID, and for idempotent handlers."""
     obstacle: LeftOut | None = None
-    """The reason that an imported message cannot return to its queue, if any."""
+    """The reason that the delivery cannot return to its queue or destination, if any."""
 
 
 def left_out(

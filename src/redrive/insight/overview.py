@@ -156,7 +156,7 @@ class _Snapshot:
     @property
     def known(self) -> set[str]:
         """Destinations that are registered or have dead or unfinished deliveries."""
-        return self.rows.keys() | self.dead.keys() | self.live.keys()
+        return {one for one, row in self.rows.items() if not row.removed} | self.dead.keys() | self.live.keys()
 
     def situation(self) -> Situation:
         known = self.standings(self.known)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -22,6 +23,7 @@ from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView, Record, distance, span
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.load import WORKERS
+from redrive.ledger.tables.destinations import REMOVED
 from redrive.ledger.tables.history import BY_OPERATOR
 from redrive.ledger.times import utc
 from redrive.ledger.tx import Tx
@@ -197,11 +199,14 @@ def _disabled(tx: Tx, now: int, view: DeliveryView) -> Reason | None:
         if view.hold != "destination_disabled":
             return None
         return Reason("disabled", "held because its destination was disabled; a running worker will release it")
-    _, name, _, since, why, probe_at, _ = rows[0]
+    tenant, name, _, since, why, probe_at, _ = rows[0]
+    if REMOVED in name:
+        return Reason("disabled", "its destination was removed; a running worker will cancel it", since)
     begun = "" if since is None else f" since {at(since, now)}"
     because = f" ({why})" if why else ""
     tried = "" if probe_at is None else f"; next trial delivery {at(probe_at, now)}"
     text = f"destination {name} is disabled{begun}{because}{tried}; enable it with redrive destination enable {name}"
+    text += "" if tenant == "default" else f" --tenant {shlex.quote(tenant)}"
     return Reason("disabled", text, since, probe_at, str(Gate(GateKind.DESTINATION, view.destination)))
 
 

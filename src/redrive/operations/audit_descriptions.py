@@ -19,6 +19,7 @@ _TEMPLATES: Final = {
     "destination.change": "changed {}",
     "destination.enable": "enabled {}",
     "destination.disable": "disabled {}",
+    "destination.remove": "removed {}",
     "delivery.payload_viewed": "viewed the payload of {}",
     "delivery.cancel_requested": "requested cancellation of {}",
     "deliveries.retried": "requested an early retry of {}",

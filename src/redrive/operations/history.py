@@ -101,8 +101,11 @@ class History:
 
         def query(tx: Tx) -> list[TimelineEntry]:
             view = redrives.found(tx, redrive_id)
+            unknown = "an event" if view.is_resend else "a delivery since deleted by ledger retention"
             ended = [
-                TimelineEntry(at, state, f"{_name(raw)} {_ENDED[state]}" + (f": {why}" if why else ""), {"why": why})
+                TimelineEntry(
+                    at, state, f"{_name(raw) or unknown} {_ENDED[state]}" + (f": {why}" if why else ""), {"why": why}
+                )
                 for raw, state, why, at, _ in tx.rows(sql("redrive_items"), (view.number, 0, 0, MOST))
                 if state in _ENDED
             ]
@@ -140,8 +143,8 @@ def _dead_letter_entries(tx: Tx, destination_id: str) -> Iterator[TimelineEntry]
         yield TimelineEntry(letter.died_at, "dead_letter", text, {"delivery": letter.delivery, "state": letter.state})
 
 
-def _name(delivery_id: bytes | None) -> str:
-    return "a delivery since deleted by ledger retention" if delivery_id is None else to_text("dlv", bytes(delivery_id))
+def _name(delivery_id: bytes | None) -> str | None:
+    return None if delivery_id is None else to_text("dlv", bytes(delivery_id))
 
 
 def _until(at: int | None) -> str:

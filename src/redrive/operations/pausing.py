@@ -209,11 +209,11 @@ class Pausing:
                 raise _ended(delivery_id, row)
             if row.hold == Hold.DESTINATION_DISABLED:
                 found = registry.find(tx, row.destination)
-                whose = "" if found is None else f" {found.name} --tenant {shlex.quote(found.tenant)}"
+                whose = row.destination if found is None else f"{found.name} --tenant {shlex.quote(found.tenant)}"
                 raise Conflict(
                     f"delivery {delivery_id} is held because its destination is disabled",
                     param="id",
-                    hint=f"enable the destination to remove the hold: redrive destination enable{whose}",
+                    hint=f"enable the destination to remove the hold: redrive destination enable {whose}",
                 )
             if row.hold != Hold.OPERATOR:
                 raise Conflict(f"delivery {delivery_id} is not held", param="id")

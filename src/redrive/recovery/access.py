@@ -24,6 +24,16 @@ def sees_redrive(actor: str, view: RedriveView) -> bool:
     )
 
 
+def includes_own(actor: str, view: RedriveView) -> bool:
+    """Return whether a replay may include deliveries that the actor can access, even if it includes others too."""
+    if not isinstance(actor, Actor):
+        return True
+    whose, types = view.shown.get("tenants", ()), view.shown.get("event_types", [""])
+    return (len(whose) >= LISTED or any(map(actor.may_touch, whose))) and (
+        len(types) >= LISTED or any(actor.may_publish(one or None) for one in types)
+    )
+
+
 def visible(actor: str, view: RedriveView) -> RedriveView:
     """Return the replay, or raise :class:`NotFound` if the actor may not access it."""
     if not sees_redrive(actor, view):
@@ -37,7 +47,7 @@ def check_person() -> None:
         raise Forbidden(
             f"handler {handler} cannot start or resume a replay; only a person can",
             param="actor",
-            hint="create the plan in the handler, then have an operator run: redrive release start",
+            hint="create the plan in the handler, then have an operator run: redrive release start ID",
         )
 
 
@@ -53,5 +63,5 @@ def check_mended(returning: int, unmended: Callable[[], Sequence[str]]) -> None:
             f"{', '.join(same)} has changed since",
             param="attended",
             hint="confirm the replay at a terminal or in the console, or verify the fix first with: "
-            "redrive destination test",
+            "redrive destination test NAME",
         )

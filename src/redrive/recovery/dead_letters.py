@@ -176,7 +176,7 @@ class Letters:
             raise Conflict(
                 f"the destination no longer accepts {view.event_type or view.handler}",
                 param="id",
-                hint="nothing was changed; see: redrive destination show",
+                hint=f"nothing was changed; see: redrive destination show {view.destination}",
             )
         return to_text("dlv", made[0].delivery_id)
 

@@ -28,9 +28,10 @@ from redrive.ledger.tables import redrives
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import LetterStanding, RedriveView
 from redrive.ledger.tx import Row, Tx
-from redrive.recovery import rules
+from redrive.recovery import resend, rules
 from redrive.recovery.access import check_mended, check_person, sees_redrive, visible
 from redrive.recovery.preview import Selection, Survey, check_names, survey
+from redrive.recovery.resend import Resend, ResendSurvey
 
 RATE: Final = Rate(10, 1_000_000)
 """Default replay rate of 10 per second, low enough not to overload a receiver that has just recovered."""
@@ -79,13 +80,17 @@ class Item(Record):
     """One delivery in a replay."""
 
     delivery: str | None
-    """Delivery ID, or None if ledger retention has deleted the delivery."""
+    """Delivery ID, or None if ledger retention has deleted the delivery or a resend has not created it."""
     state: str
     """``to_go``, ``under_way``, ``delivered``, ``failed`` or ``skipped``."""
     why: str | None
     at: int | None
     in_doubt: bool
     """Whether the delivery may already have taken effect when the plan was created."""
+    event: str | None = None
+    """In a resend, the ``evt_`` ID."""
+    original: str | None = None
+    """In a resend other than a backfill, the ID of the delivery that is sent again."""
 
 
 class Plans:
@@ -121,17 +126,20 @@ class Plans:
             "operator",
         )
 
-    def look(self, selection: Selection, *, actor: str = "library", unpaused: bool = False) -> Survey:
+    def look(self, selection: Selection | Resend, *, actor: str = "library", unpaused: bool = False) -> Survey:
         """Preview which dead letters a replay would include and exclude, without changing anything.
 
         Args:
-            selection: Dead letters to match.
+            selection: Dead letters to match, or a ``Resend`` of events.
             actor: User whose permissions apply.
             unpaused: Preview as if nothing were paused.
 
         Raises:
             NotFound: The selection names an unknown delivery, destination, handler or tenant.
         """
+        if isinstance(selection, Resend):
+            now = self._ledger.estimate()
+            return self._ledger.read_sync(lambda tx: resend.survey(tx, now, selection, actor, unpaused=unpaused))
         found = survey(self._ledger, selection, actor, unpaused=unpaused)
         if not found.left_out and not found.selected:
             self._ledger.read_sync(lambda tx: check_names(tx, selection, actor))
@@ -139,7 +147,7 @@ class Plans:
 
     def create(
         self,
-        selection: Selection,
+        selection: Selection | Resend,
         *,
         reason: str,
         actor: str = "library",
@@ -151,7 +159,7 @@ class Plans:
         """Save a selection as a replay plan and return the plan.
 
         Args:
-            selection: Dead letters to replay.
+            selection: Dead letters to replay, or a ``Resend`` of events.
             reason: Explanation for the audit log.
             actor: User to authorize and record as the author.
             pacing: Rate and safety settings. Defaults to ``Pacing()``.
@@ -186,8 +194,12 @@ class Plans:
 
         number = self._ledger.transact_sync(begin, "operator")
         for first in range(0, found.selected, _CHUNK):
-            part = found.letters[first : first + _CHUNK]
-            self._ledger.transact_sync(partial(_freeze, number=number, letters=part), "operator")
+            part = slice(first, first + _CHUNK)
+            if isinstance(found, ResendSurvey):
+                freeze = partial(resend.freeze, number=number, copies=found.copies[part], after=first)
+            else:
+                freeze = partial(_freeze, number=number, letters=found.letters[part])
+            self._ledger.transact_sync(freeze, "operator")
 
         def finish(tx: Tx, now: int) -> RedriveView:
             shown = json.dumps({**found.as_dict(), "died": found.died})
@@ -202,10 +214,14 @@ class Plans:
 
         return self._ledger.transact_sync(finish, "operator")
 
-    def _check(self, selection: Selection, found: Survey, pacing: Pacing, actor: str) -> None:
+    def _check(self, selection: Selection | Resend, found: Survey, pacing: Pacing, actor: str) -> None:
+        if isinstance(selection, Resend) is not isinstance(found, ResendSurvey):
+            raise InvalidInput("seen must be a preview of the same selection", param="seen")
         if not found.selected:
             why = ", ".join(f"{count:,} {name}" for name, count in found.left_out.items())
             why = why.replace(LeftOut.UNDER_WAY, "in progress").replace("_", " ")
+            if isinstance(selection, Resend):
+                raise InvalidInput("no events to send" + (f"; excluded: {why}" if why else ""), param="selection")
             raise InvalidInput(
                 "no dead letters to replay" + (f"; excluded: {why}" if why else ""),
                 param="selection",
@@ -213,7 +229,7 @@ class Plans:
             )
         permit(actor, Role.OPERATOR, "plan a replay")
         role = role_of(actor)
-        if selection.generations > MAX_GENERATIONS and role < Role.ADMIN:
+        if isinstance(selection, Selection) and selection.generations > MAX_GENERATIONS and role < Role.ADMIN:
             raise Forbidden(
                 f"only an admin may replay a delivery more than {MAX_GENERATIONS} times", param="generations"
             )
@@ -279,7 +295,8 @@ class Plans:
         Returns:
             The items and the cursor of the next page, which is None on the last page.
         """
-        number = self.show(redrive_id, actor=actor).number
+        view = self.show(redrive_id, actor=actor)
+        number = view.number
         named, _, more = (after or ".0").partition(".")
 
         def query(tx: Tx) -> list[Row]:
@@ -287,6 +304,8 @@ class Plans:
 
         if not (more.isascii() and more.isdecimal() and len(more) < 19):
             raise _invalid_cursor()
+        if view.is_resend:
+            return self._ledger.read_sync(lambda tx: _resend_items(tx, view, int(more), limit))
         rows = self._ledger.read_sync(query)
         items = [
             Item(None if raw is None else to_text("dlv", bytes(raw)), state, why, at, bool(in_doubt))
@@ -306,6 +325,9 @@ class Plans:
             redrive_id: Replay ID.
             actor: User whose permissions apply.
         """
+        if self.show(redrive_id).is_resend:
+            plan, at = self.show(redrive_id, actor=actor), self._ledger.estimate()
+            return Difference(*self._ledger.read_sync(lambda tx: resend.changes(tx, at, plan, actor)))
         letters: set[tuple[int, int]] = set()
         gone: Counter[str] = Counter()
         named: list[str] = []
@@ -416,6 +438,16 @@ def _freeze(tx: Tx, now: int, *, number: int, letters: Sequence[tuple[int, int, 
         )
     items = json.dumps([(letter, seq, int(doubt)) for letter, seq, doubt in letters])
     tx.run(sql("redrive_items_insert"), (number, items))
+
+
+def _resend_items(tx: Tx, view: RedriveView, after: int, limit: int) -> tuple[list[Item], str | None]:
+    """Return the page that follows a resend's first ``after`` items, and the next page's cursor."""
+    rows = tx.rows(sql("resend_items"), (view.number, after, limit))
+    items = [
+        Item(raw and to_text("dlv", bytes(raw)), state, why, at, False, event, original)
+        for event, _, original, raw, state, why, at in rows
+    ]
+    return items, f".{after + limit}" if after + limit < view.selected else None
 
 
 def _letter(tx: Tx, number: int, delivery: str) -> int:

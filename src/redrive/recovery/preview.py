@@ -376,6 +376,8 @@ class _PreviewBuilder:
             served=not self.served or (letter.handler, letter.envelope_version) in self.served,
             recognised=not runs_user_code(letter.handler) or letter.ambiguity == Ambiguity.IDEMPOTENT,
         )
+        if registered is not None and registered.removed:
+            facts = facts._replace(obstacle=LeftOut.DESTINATION_REMOVED)
         imported = self.imported.get(seq)
         if imported is not None:
             facts = self._with_import(facts, letter, imported)

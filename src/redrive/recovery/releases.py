@@ -6,6 +6,7 @@ transaction at a time (see ``steps.py``).
 
 from __future__ import annotations
 
+import shlex
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -13,26 +14,28 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from redrive.domain.actor import Role, permit
+from redrive.domain.actor import Role, permit, tenants_of
 from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
-from redrive.domain.release import State
+from redrive.domain.release import Progress, State
 from redrive.domain.values import check_label, check_reason
-from redrive.errors import Conflict, LedgerBusy, NotFound
+from redrive.errors import Conflict, Forbidden, LedgerBusy, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt as halting
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql, steady
-from redrive.ledger.tables import redrives
+from redrive.ledger.tables import redrives, resends
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import utc
 from redrive.ledger.tx import Tx
-from redrive.recovery.access import check_mended, check_person, sees_redrive, visible
+from redrive.recovery import resend
+from redrive.recovery.access import check_mended, check_person, includes_own, sees_redrive, visible
 from redrive.recovery.evidence import unmended
+from redrive.recovery.obstacles import Obstacle, Scanner, describe
 from redrive.recovery.plans import audit_facts, begin_release
 from redrive.recovery.preview import digest_of
-from redrive.recovery.steps import LOOK_S, halt, set_state, step, take_back
+from redrive.recovery.steps import LOOK_S, Stepped, halt, set_state, step, take_back
 
 _LOCKED_S: Final = 1.0
 """How long a halt waits for deliveries that other transactions have locked."""
@@ -58,6 +61,9 @@ class Releases:
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
+        self._scanner = Scanner()
+        self._advanced: dict[str, Progress] = {}
+        """Each replay's progress at the last call of :meth:`advance`."""
 
     # Operator actions
 
@@ -125,6 +131,8 @@ class Releases:
 
         Raises:
             LedgerBusy: A replay could not be halted. The others are halted before this is raised.
+            Forbidden: A replay that the actor may not halt is still sending the actor's deliveries. The others are
+                halted before this is raised.
         """
         check_reason(reason)
         halted: dict[str, set[int]] = {}
@@ -140,6 +148,16 @@ class Releases:
         self._take_back(halted)
         if busy is not None:
             raise busy
+        if any(includes_own(actor, view) and not sees_redrive(actor, view) for view in self.going_out()):
+            hint = "ask an unrestricted operator to halt it"
+            if tenants := tenants_of(actor):
+                hint += f", or stop your deliveries: redrive pause --tenant {shlex.quote(min(tenants))} --reason ..."
+            raise Forbidden(
+                f"halted {len(halted):,} of your replays, but a shared replay that you cannot halt may still be "
+                "sending your deliveries",
+                param="actor",
+                hint=hint,
+            )
         return list(halted)
 
     def _stop(self, redrive_id: str, reason: str, actor: str) -> set[int]:
@@ -279,6 +297,21 @@ class Releases:
 
         return self._ledger.read_sync(query)
 
+    def obstacles(self, redrive_id: str, *, actor: str = "library") -> Sequence[Obstacle]:
+        """List the blocked destinations and missing workers that delay a running replay.
+
+        Args:
+            redrive_id: Replay ID.
+            actor: User whose permissions apply.
+        """
+        now = self._ledger.estimate()
+
+        def query(tx: Tx) -> list[Obstacle]:
+            view = visible(actor, redrives.found(tx, redrive_id))
+            return describe(tx, now, view) if view.state is State.RELEASING else []
+
+        return self._ledger.read_sync(query)
+
     def canary(self, redrive_id: str) -> Mapping[str, int]:
         """Count the deliveries in a replay's canary batch by state, such as ``delivered`` or ``failed``."""
 
@@ -327,6 +360,17 @@ class Releases:
             rests |= {one: self.step(one[0]) for one, left in rests.items() if left <= 0.0}
             pause = min(LOOK_S, *rests.values())
 
+    def advance(self) -> bool:
+        """Advance every active replay once, and return whether an idle worker should wait for more deliveries."""
+        live = self._ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))
+        steps = {redrive_id: self._step(redrive_id) for redrive_id, _ in live}
+        before, self._advanced = self._advanced, {redrive_id: one.progress for redrive_id, one in steps.items()}
+        if before != self._advanced:
+            return True
+        pauses = [one.pause_s for one in steps.values() if one.has_more]
+        time.sleep(min(pauses, default=0.0))
+        return bool(pauses)
+
     def watch(
         self, redrive_id: str, *, stop: threading.Event, wait_s: float, seen: Callable[[RedriveView], None]
     ) -> RedriveView:
@@ -353,7 +397,10 @@ class Releases:
 
     def step(self, redrive_id: str) -> float:
         """Advance a replay by one transaction and return the seconds until the next step is due."""
-        return self._ledger.transact_sync(lambda tx, now: step(tx, now, redrive_id), "operator")
+        return self._step(redrive_id).pause_s
+
+    def _step(self, redrive_id: str) -> Stepped:
+        return self._ledger.transact_sync(lambda tx, now: step(tx, now, redrive_id, self._scanner), "operator")
 
 
 def _matches_digest(tx: Tx, view: RedriveView) -> bool:
@@ -362,6 +409,8 @@ def _matches_digest(tx: Tx, view: RedriveView) -> bool:
     Return True if ledger retention has deleted an item, since the digest cannot be recomputed. This is safe because
     triggers prevent changes to items, and the missing item is skipped.
     """
+    if view.is_resend:
+        return resend.digest(copy for copy, _ in resends.planned(tx, view)) == view.digest
     letters: list[tuple[str, int, bool]] = []
     for items in redrives.planned_items(tx, view.number, 10_000):
         for item in items:

@@ -13,17 +13,20 @@ from typing import Final, NamedTuple
 from redrive import tracing
 from redrive.domain import gates
 from redrive.domain.delivery import DeadLetterState
-from redrive.domain.gates import Rate
+from redrive.domain.gates import GateKind, Rate
 from redrive.domain.identity import replay_id
 from redrive.domain.recovery import LeftOut, budget
 from redrive.domain.release import Progress, State, fails_too_often, may_go
 from redrive.ledger.lifecycle import halt as halting
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tables import redrives
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import policy_of
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx, int_array
+from redrive.recovery import obstacles, resend
+from redrive.recovery.obstacles import Candidate, Scanner
 from redrive.recovery.plans import audit_facts, why_not_again
 
 ENGINE: Final = "redrive"
@@ -37,22 +40,34 @@ _REST_S: Final = 5.0
 _STOPPED: Final = (State.HALTED, State.ENDED)
 
 
-def step(tx: Tx, now: int, redrive_id: str) -> float:
-    """Advance a replay and return the seconds until the next step is due."""
+class Stepped(NamedTuple):
+    """The result of a step."""
+
+    pause_s: float
+    """Seconds until the next step is due."""
+    progress: Progress
+    has_more: bool
+    """Whether more deliveries can be queued without waiting for an outcome or a blocked destination."""
+
+
+def step(tx: Tx, now: int, redrive_id: str, scanner: Scanner) -> Stepped:
+    """Advance a replay."""
     view = redrives.locked(tx, redrive_id)
     progress, resumed_from, reached, looked = redrives.settle(tx, now, view, _AT_ONCE)
     lately = progress.since(*resumed_from)
     watched = tx.rows(sql("foreign_watched"), (view.number, view.decided_at or 0))[0][0] if progress.under_way else 0
-    full_ns, pause = view.full_ns, LOOK_S if progress.to_go else _REST_S
+    full_ns, pause, has_more = view.full_ns, LOOK_S if progress.to_go else _REST_S, False
     if view.state is State.RELEASING and progress.to_go:
-        progress, reached, full_ns, pause = _release_more(tx, now, view, progress, lately, reached, watched)
+        progress, reached, full_ns, pause, has_more = _release_more(
+            tx, now, view, progress, lately, reached, watched, scanner
+        )
     if (progress, reached) != (view.progress, view.reached):
         counts = (progress.released, progress.skipped, progress.delivered, progress.failed)
         tx.run(sql("redrive_progress"), (view.number, full_ns, reached, *counts, *resumed_from))
     _conclude(tx, now, view, progress, lately, watched)
     if view.state in _STOPPED and progress.under_way and any(_count_unstarted(tx, view)):
         take_back(tx, now, redrive_id=redrive_id)  # a worker returned a delivery unstarted after the halt
-    return 0.0 if looked == _AT_ONCE else pause
+    return Stepped(0.0 if looked == _AT_ONCE else pause, progress, has_more)
 
 
 class _Released(NamedTuple):
@@ -64,31 +79,43 @@ class _Released(NamedTuple):
     """Time at which the rate limit's token bucket is full again."""
     pause_s: float
     """Seconds until the next batch may be queued."""
+    has_more: bool
 
 
 def _release_more(
-    tx: Tx, now: int, view: RedriveView, progress: Progress, lately: Progress, reached: int, watched: int
+    tx: Tx,
+    now: int,
+    view: RedriveView,
+    progress: Progress,
+    lately: Progress,
+    reached: int,
+    watched: int,
+    scanner: Scanner,
 ) -> _Released:
     """Queue as many deliveries as the canary, the rate limit and the replay's backlog allow."""
     full_ns, pause = view.full_ns, LOOK_S
     interval, burst = view.pace.interval_ns, view.pace.default_burst
     tokens = gates.tokens(full_ns, interval, burst, now)
     unstarted, held = _count_unstarted(tx, view) if progress.under_way else (0, 0)
-    # A delivery held by an operator does not count toward the canary batch, so another one replaces it.
-    out = lately._replace(released=lately.released - held)
-    most = may_go(progress, out, view.canary, view.pace, unstarted, watched)
+    found = obstacles.blocked(tx, now, view) if progress.under_way else ()
+    blocked = [one for one in found if one.gate.kind is not GateKind.ALL]
+    # Held and blocked deliveries delay neither the canary batch, in which others replace them, nor other destinations.
+    out = lately._replace(released=lately.released - held - sum(one.waiting.recent for one in blocked))
+    unstarted = max(0, unstarted - sum(one.waiting.unstarted for one in blocked))
+    most = may_go(progress, out, view.canary, view.pace, unstarted, watched + sum(one.waiting.total for one in blocked))
     going = 0 if fails_too_often(lately, view.canary, view.halt_percent, watched) else min(tokens, most, _AT_ONCE)
+    has_more = most > going
     if going:
-        rows = tx.rows(sql("redrive_next"), (view.number, reached, going))
-        released = _reopen(tx, now, view, rows)
-        reached = rows[-1][0]
+        rows, reached, is_last = scanner.next(tx, view, reached, frozenset(one.gate for one in blocked), going)
+        has_more = not is_last and most > len(rows)
+        released = (resend.release if view.is_resend else _reopen)(tx, now, view, rows) if rows else 0
         full_ns = gates.spent(full_ns, interval, now, released)
         skipped = progress.skipped + len(rows) - released
         progress = progress._replace(released=progress.released + released, skipped=skipped)
-    if most > going:
+    if has_more:
         wanted = gates.refilled_at(full_ns, interval, burst, gates.chunk(interval, burst))
         pause = max(0.0, min((wanted - now) / 1e6, LOOK_S))
-    return _Released(progress, reached, full_ns, pause)
+    return _Released(progress, reached, full_ns, pause, has_more)
 
 
 def _conclude(tx: Tx, now: int, view: RedriveView, progress: Progress, lately: Progress, watched: int) -> None:
@@ -105,22 +132,26 @@ def _conclude(tx: Tx, now: int, view: RedriveView, progress: Progress, lately: P
         halt(tx, now, view, ENGINE, why)
 
 
-def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[tuple[int, int, int]]) -> int:
+def _reopen(tx: Tx, now: int, view: RedriveView, rows: Sequence[Candidate]) -> int:
     """Requeue each dead letter that can still be replayed, with a new retry budget, and return the count."""
-    standing = {(one.letter, one.seq): one for one in redrives.lock_letters(tx, [letter for letter, _, _ in rows])}
+    standing = {(one.letter, one.seq): one for one in redrives.lock_letters(tx, [row.number for row in rows])}
     # A halted replay keeps its claim on unsent deliveries. Between two running replays, the older one wins.
     elsewhere = {
         seq
-        for seq, other, state in redrives.others(tx, now, view.number, [seq for _, seq, _ in rows])
+        for seq, other, state in redrives.others(tx, now, view.number, [row.seq for row in rows])
         if state == State.HALTED or (state == State.RELEASING and other < view.number)
     }
+    registered = (registry.find(tx, destination) for destination in {row.destination for row in rows})
+    removed = {one.destination_id for one in registered if one is not None and one.removed}
     items: dict[str | None, list[int]] = {}
     generations = []
     replays: list[tuple[bytes, int, str]] = []
     reopened: dict[tuple[int, int, int], list[int]] = {}
-    for letter, seq, doubt in rows:
+    for letter, seq, doubt, _, destination, *_ in rows:
         dead = standing.get((letter, seq))
         why = why_not_again(dead) or (LeftOut.ELSEWHERE.value if seq in elsewhere else None)
+        if destination in removed:
+            why = LeftOut.DESTINATION_REMOVED.value
         items.setdefault(why, []).append(letter)
         if why is not None or dead is None:
             continue

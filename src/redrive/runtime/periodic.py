@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import threading
-from functools import partial
+from collections.abc import Awaitable, Callable
+from functools import cache, partial
 from typing import TYPE_CHECKING, Final
 
 from redrive.domain.handlers import OWN_RETENTION, SWEEP
@@ -83,6 +84,19 @@ def _release(app: Application, stop: threading.Event) -> None:
     """Advance active replays. The replay code is imported only if there are any."""
     if app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live"))):
         app.releases.run(stop)
+
+
+def finishing_replays(app: Application, more: Callable[[], Awaitable[bool]] | None) -> Callable[[], Awaitable[bool]]:
+    """Extend an idle worker's final check for work, so that it stays while a replay has deliveries to queue."""
+    releases = cache(lambda: app.releases)
+
+    def advance(stop: threading.Event) -> bool:
+        return bool(app.ledger.peek_sync(lambda tx: tx.rows(sql("redrive_live")))) and releases().advance()
+
+    async def check() -> bool:
+        return await in_thread(advance)() or (more is not None and await more())
+
+    return check
 
 
 def _retain(ledger: Ledger, rules: RetentionRules, stop: threading.Event) -> None:

@@ -36,7 +36,7 @@ from redrive.runtime.backlog import Rest as Rest  # re-exported for compatibilit
 from redrive.runtime.backlog import kept_back, rest
 from redrive.runtime.consuming import Consumers
 from redrive.runtime.gc_tuning import collected_less_often
-from redrive.runtime.periodic import background_jobs, check_schedules, schedules_retention
+from redrive.runtime.periodic import background_jobs, check_schedules, finishing_replays, schedules_retention
 from redrive.runtime.supervisor import LEAVE_S, end_within
 from redrive.runtime.ticket_worker import TicketWorker
 from redrive.scheduling.scheduler import Scheduler
@@ -224,7 +224,8 @@ async def work(
         handlers: dict[str, Handler] = {**app.job_handlers, **outboxes}
         handlers[WebhookHandler.name] = _webhook_handler(app, catalog, sender, disabling)
         scheduler = scheduler_of(app, lambda: worker.number) if solo is None and app.known_schedules else None
-        more = None if scheduler is None else partial(to_daemon_thread, scheduler.look)
+        look = None if scheduler is None else partial(to_daemon_thread, scheduler.look)
+        more = finishing_replays(app, look) if until_idle and solo is None else look
         consumers = Consumers(app, app.queues.values() if solo is None else (), more, bounded=burst or until_idle)
         worker = Worker(
             ledger,

@@ -21,10 +21,12 @@ from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
+from redrive.webhooks import removal
 from redrive.webhooks.differences import described, differences
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.model import Destination as Destination
 from redrive.webhooks.model import load as load
+from redrive.webhooks.removal import Removal
 from redrive.webhooks.schemas import Schemas
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
@@ -44,6 +46,11 @@ def _differences(tx: Tx, row: DestinationRow, new: DestinationSettings) -> tuple
         return differences(load(tx, row).settings, new)
     except InvalidInput:  # settings stored by another version may be unreadable, but can be replaced
         return None, described(new)
+
+
+def _check_not_removed(destination: Destination | DestinationRow) -> None:
+    if destination.removed:
+        raise Conflict(f"destination {destination.destination_id} was removed", param="name", hint="add a new one")
 
 
 class Destinations:
@@ -144,8 +151,9 @@ class Destinations:
         settings.target(self._guard)
 
         def operation(tx: Tx, now: int) -> Destination:
-            row = self._named(tx, tenant, name)
+            row = self._locked(tx, tenant, name)
             permit(actor, Role.OPERATOR, "change destinations", row.tenant)
+            _check_not_removed(row)
             if current is not None and load(tx, row).settings != current:
                 raise Conflict(
                     f"destination {row.name} has changed since you loaded it",
@@ -206,9 +214,54 @@ class Destinations:
         """
         return self._ledger.read_sync(lambda tx: load(tx, self._named(tx, tenant, name)))
 
-    def list(self, *, tenant: str | None = None) -> list[Destination]:
-        """Return the destinations of ``tenant``, or of all tenants by default."""
-        return self._ledger.read_sync(lambda tx: [load(tx, row) for row in registry.listed(tx, tenant)])
+    def list(self, *, tenant: str | None = None, removed: bool = False) -> list[Destination]:
+        """Return the destinations of ``tenant``, or of all tenants. With ``removed``, return only the removed ones."""
+        return self._ledger.read_sync(
+            lambda tx: [load(tx, row) for row in registry.listed(tx, tenant) if row.removed == removed]
+        )
+
+    def preview_removal(self, name: str, *, tenant: str = "default", actor: str = "library") -> Removal:
+        """Count the deliveries that :meth:`remove` would affect, without changing anything.
+
+        Args:
+            name: Destination name or ``dst_`` ID.
+            tenant: Tenant that owns the destination.
+            actor: User whose permissions apply.
+        """
+
+        def query(tx: Tx) -> Removal:
+            row = self._named(tx, tenant, name)
+            permit(actor, Role.VIEWER, "view destinations", row.tenant)
+            return removal.preview(tx, row.destination_id)
+
+        return self._ledger.read_sync(query)
+
+    def remove(self, name: str, *, reason: str, tenant: str = "default", actor: str = "library") -> Removal:
+        """Remove a destination permanently, cancel its pending deliveries, and return the counts.
+
+        Its history is kept, and its name can be reused. If the call is interrupted, workers cancel the rest.
+
+        Args:
+            name: Destination name or ``dst_`` ID.
+            reason: Reason recorded in the audit log.
+            tenant: Tenant that owns the destination.
+            actor: User to authorize and record in the audit log. Requires the operator role.
+
+        Raises:
+            NotFound: The destination does not exist.
+        """
+        check_reason(reason)
+
+        def operation(tx: Tx, now: int) -> str:
+            row = self._locked(tx, tenant, name)
+            permit(actor, Role.OPERATOR, "remove destinations", row.tenant)
+            if not row.removed:
+                removal.mark(tx, now, row, actor, reason)
+            return row.destination_id
+
+        destination_id = self._ledger.transact_sync(operation, "operator")
+        waiting, running = removal.cancel_pending(self._ledger, destination_id, actor, reason)
+        return replace(self.preview_removal(destination_id), waiting=waiting, running=running)
 
     def disable(
         self,
@@ -341,13 +394,13 @@ class Destinations:
         return self._hold(destination_id, False, ENGINE, "enabled", None)
 
     def reconcile(self, stop: threading.Event | None = None) -> int:
-        """Finish any :meth:`enable` or :meth:`disable` call that was interrupted by a crash.
+        """Finish any :meth:`enable`, :meth:`disable` or :meth:`remove` call that was interrupted by a crash.
 
         Args:
             stop: When set, stop after the current transaction. The next call resumes the work.
 
         Returns:
-            The number of deliveries held or released.
+            The number of deliveries held, released or cancelled.
         """
 
         def query(tx: Tx) -> list[tuple[str, bool]]:
@@ -356,11 +409,12 @@ class Destinations:
             rows = registry.listed(tx, None)
             enabled = {row.destination_id for row in rows if row.enabled}
             held = sorted(registry.held_destinations(tx) & enabled)
-            disabled = [row.destination_id for row in rows if not row.enabled]
+            disabled = [row.destination_id for row in rows if not row.enabled and not row.removed]
             return [(one, False) for one in held] + [(one, True) for one in disabled if registry.has_waiting(tx, one)]
 
         unfinished = self._ledger.read_sync(query)
-        return sum(self._hold(one, disabled, ENGINE, "reconcile", None, stop) for one, disabled in unfinished)
+        changed = sum(self._hold(one, disabled, ENGINE, "reconcile", None, stop) for one, disabled in unfinished)
+        return changed + removal.finish(self._ledger, ENGINE, stop)
 
     def test(self, name: str, *, tenant: str = "default", actor: str = "library", reason: str | None = None) -> Tried:
         """Send one signed ``redrive.test`` event immediately and return the result.
@@ -382,6 +436,7 @@ class Destinations:
 
         found = self.get(name, tenant=tenant)
         permit(actor, Role.OPERATOR, "test destinations", found.tenant)
+        _check_not_removed(found)
         return test(self._ledger, self._guard, found, actor, reason)
 
     def set_schema(
@@ -437,10 +492,17 @@ class Destinations:
             )
         return row
 
+    def _locked(self, tx: Tx, tenant: str, name: str) -> DestinationRow:
+        """Return a destination, locked so that a concurrent change cannot undo its removal."""
+        destination_id = self._named(tx, tenant, name).destination_id
+        tx.rows(sql("destination_lock"), (destination_id,))
+        return self._named(tx, tenant, destination_id)
+
     def _switch(self, name: str, tenant: str, enabled: bool, actor: str, reason: str | None) -> str:
         def operation(tx: Tx, now: int) -> str:
-            row = self._named(tx, tenant, name)
+            row = self._locked(tx, tenant, name)
             permit(actor, Role.OPERATOR, f"{'enable' if enabled else 'disable'} destinations", row.tenant)
+            _check_not_removed(row)
             if registry.set_enabled(tx, row.destination_id, enabled, now, None if enabled else reason):
                 if enabled:
                     switched.enabled(tx, now, row.destination_id, f"by {actor}")

@@ -41,6 +41,11 @@ class Destination:
     probe_seq: int | None = None
     """Sequence number of the delivery that is probing the destination while it is disabled."""
 
+    @property
+    def removed(self) -> bool:
+        """Whether the destination was removed. ``disabled_at`` and ``disabled_why`` then describe the removal."""
+        return registry.REMOVED in self.name
+
     def as_dict(self) -> dict[str, Any]:
         """Return a JSON-serializable dict. The URL's path and query are omitted because they may contain a token."""
         return {
@@ -49,6 +54,7 @@ class Destination:
             "name": self.name,
             "origin": parse_url(self.settings.url).origin,
             "enabled": self.enabled,
+            "removed": self.removed,
             "disabled_at": None if self.disabled_at is None else iso(self.disabled_at),
             "disabled_why": self.disabled_why,
             "created_at": iso(self.created_at),

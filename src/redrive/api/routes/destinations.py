@@ -19,6 +19,7 @@ from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 from redrive.webhooks.destinations import Destination
 from redrive.webhooks.probe import Tried
+from redrive.webhooks.removal import Removal
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 
 
@@ -27,6 +28,7 @@ class Destinations(Paged):
     """Filters and pagination for listing destinations."""
 
     tenant: Whose = None
+    removed: Annotated[bool, says("List the removed destinations instead.")] = False
 
 
 def list_destinations(caller: Caller, given: Destinations) -> Listed[Destination]:
@@ -34,7 +36,7 @@ def list_destinations(caller: Caller, given: Destinations) -> Listed[Destination
 
     A token restricted to some event types sees only their subscribers, with `receiver_duplicates` set to 0.
     """
-    found = caller.app.destinations.list(tenant=given.tenant)
+    found = caller.app.destinations.list(tenant=given.tenant, removed=given.removed)
     if caller.actor.event_types is not None:
         own = caller.app.operations.naming.destinations(caller.actor)
         found = [replace(one, receiver_duplicates=0) for one in found if one.destination_id in own]
@@ -138,7 +140,7 @@ def enable_destination(caller: Caller, given: DestinationDecision) -> Switched:
 
 @dataclass(frozen=True, slots=True)
 class Disabling:
-    """A request to disable a destination."""
+    """A request to disable or remove a destination."""
 
     destination: DestinationId
     reason: Reason
@@ -147,6 +149,16 @@ class Disabling:
 def disable_destination(caller: Caller, given: Disabling) -> Switched:
     """Disable a destination and hold its waiting deliveries. They use no attempts but can still expire."""
     return Switched(False, caller.app.destinations.disable(given.destination, reason=given.reason, actor=caller.actor))
+
+
+def preview_destination_removal(caller: Caller, given: OneDestination) -> Removal:
+    """Count the deliveries that removing a destination would affect."""
+    return caller.app.destinations.preview_removal(given.destination, actor=caller.actor)
+
+
+def remove_destination(caller: Caller, given: Disabling) -> Removal:
+    """Remove a destination permanently and cancel its pending deliveries. Its history is kept."""
+    return caller.app.destinations.remove(given.destination, reason=given.reason, actor=caller.actor)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -253,6 +265,8 @@ ROUTES: Final = (
     Row("POST", "/destinations/{destination}/rotate-secret", rotate_secret, Role.OPERATOR),
     Row("POST", "/destinations/{destination}/enable", enable_destination, Role.OPERATOR),
     Row("POST", "/destinations/{destination}/disable", disable_destination, Role.OPERATOR),
+    Row("GET", "/destinations/{destination}/remove/preview", preview_destination_removal, Role.VIEWER),
+    Row("POST", "/destinations/{destination}/remove", remove_destination, Role.OPERATOR),
     Row("GET", "/schemas", list_schemas, Role.VIEWER),
     Row("POST", "/schemas", set_schema, Role.OPERATOR, edits=True),
     Row("POST", "/schemas/remove", remove_schema, Role.OPERATOR, edits=True),

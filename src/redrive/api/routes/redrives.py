@@ -18,17 +18,26 @@ from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.release import CANARY, HALT_PERCENT
 from redrive.errors import Conflict
 from redrive.ledger.tables.redrives import RedriveView
+from redrive.recovery.obstacles import Obstacle
 from redrive.recovery.plans import RATE, Difference, Item, Pacing
-from redrive.recovery.preview import Survey
+from redrive.recovery.preview import Selection, Survey
 from redrive.recovery.releases import Reason as Why
+from redrive.recovery.resend import Resend
 
 Pace = Annotated[
     Rate,
     Kind({"type": "string"}, lambda value, where, caller: Rate.parse(read_text(value, where, caller))),
     says("Replay rate, such as `10/s` or `100/min`."),
 ]
-
-
+Canary = Annotated[
+    int, says("Size of the canary batch, which must finish before the rest is sent.", minimum=0, maximum=10_000)
+]
+HaltPercent = Annotated[
+    int, says("Halt if more than this percentage of finished deliveries fail again.", minimum=0, maximum=100)
+]
+Attempts = Annotated[int, says("Maximum attempts per replayed delivery.", minimum=1, maximum=100)]
+Digest = Annotated[str | None, says("The preview's digest. Returns 409 if the selection has changed.")]
+StartNow = Annotated[bool, says("Start the replay immediately, unless it needs approval.")]
 Attended = Annotated[
     bool,
     says("A person has confirmed this replay, so deliveries that failed in an earlier one need no evidence of a fix."),
@@ -59,16 +68,20 @@ class NewRedrive(Look):
 
     reason: Annotated[Reason, says("Description of the fix, for the audit log.", minLength=1, maxLength=4000)]
     rate: Pace = RATE
-    canary: Annotated[
-        int, says("Size of the canary batch, which must finish before the rest is sent.", minimum=0, maximum=10_000)
-    ] = CANARY
-    halt_percent: Annotated[
-        int, says("Halt if more than this percentage of finished deliveries fail again.", minimum=0, maximum=100)
-    ] = HALT_PERCENT
-    attempts: Annotated[int, says("Maximum attempts per replayed delivery.", minimum=1, maximum=100)] = ATTEMPTS
-    digest: Annotated[str | None, says("The preview's digest. Returns 409 if the selection has changed.")] = None
-    start: Annotated[bool, says("Start the replay immediately, unless it needs approval.")] = False
+    canary: Canary = CANARY
+    halt_percent: HaltPercent = HALT_PERCENT
+    attempts: Attempts = ATTEMPTS
+    digest: Digest = None
+    start: StartNow = False
     attended: Attended = False
+
+
+def previewed(caller: Caller, chosen: Selection | Resend, digest: str | None) -> Survey:
+    """Preview a selection again. Raise :class:`Conflict` if it no longer has the digest that the caller saw."""
+    found = caller.app.plans.look(chosen, actor=caller.actor)
+    if digest is not None and digest != found.digest:
+        raise Conflict("the selection has changed since the preview", param="digest", hint="request a new preview")
+    return found
 
 
 def plan_redrive(caller: Caller, given: NewRedrive) -> RedriveView:
@@ -78,16 +91,12 @@ def plan_redrive(caller: Caller, given: NewRedrive) -> RedriveView:
     """
     chosen = selection(caller, given, doubts_settled=given.doubts_settled, generations=given.generations)
     how = Pacing(given.rate, given.canary, given.halt_percent, given.attempts)
-    plans = caller.app.plans
-    found = plans.look(chosen, actor=caller.actor)
-    if given.digest is not None and given.digest != found.digest:
-        raise Conflict("the selection has changed since the preview", param="digest", hint="request a new preview")
-    return plans.create(
+    return caller.app.plans.create(
         chosen,
         reason=given.reason,
         actor=caller.actor,
         pacing=how,
-        seen=found,
+        seen=previewed(caller, chosen, given.digest),
         start=given.start,
         attended=given.attended,
     )
@@ -120,6 +129,11 @@ class OneRedrive:
 def show_redrive(caller: Caller, given: OneRedrive) -> RedriveView:
     """Get a replay's plan, approval and progress."""
     return caller.app.plans.show(given.redrive, actor=caller.actor)
+
+
+def list_redrive_obstacles(caller: Caller, given: OneRedrive) -> Listed[Obstacle]:
+    """List the blocked destinations and missing workers that delay a running replay."""
+    return Listed(caller.app.releases.obstacles(given.redrive, actor=caller.actor))
 
 
 def list_redrive_reasons(caller: Caller, given: OneRedrive) -> Listed[Why]:
@@ -208,7 +222,10 @@ class Halted:
 
 
 def halt_redrives(caller: Caller, given: Halt) -> Halted:
-    """Halt every running replay that the caller may access."""
+    """Halt every running replay that the caller may access.
+
+    Returns 403 after halting them if a shared replay that the caller cannot halt includes the caller's deliveries.
+    """
     return Halted(tuple(caller.app.releases.halt_all(reason=given.reason, actor=caller.actor)))
 
 
@@ -302,6 +319,7 @@ ROUTES: Final = (
     Row("POST", "/redrives/halt", halt_redrives, Role.OPERATOR, by_tenants=True, by_events=True),
     Row("GET", "/redrives/{redrive}", show_redrive, Role.VIEWER),
     Row("GET", "/redrives/{redrive}/reasons", list_redrive_reasons, Role.VIEWER),
+    Row("GET", "/redrives/{redrive}/obstacles", list_redrive_obstacles, Role.VIEWER),
     Row("GET", "/redrives/{redrive}/items", list_redrive_items, Role.VIEWER),
     Row("GET", "/redrives/{redrive}/changes", compare_redrive, Role.VIEWER),
     Row("POST", "/redrives/{redrive}/approve", approve_redrive, Role.APPROVER),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -62,7 +63,7 @@ def add(
     _secret_note(session, options)
     if not settings.secrets:
         session.out.note("its requests are not signed: add --secret env:NAME or --generate-secret FILE to sign them")
-    session.out.note(f"try it: redrive destination test {made.name}")
+    session.out.note(f"try it: redrive destination test {_arguments(made)}")
     return 0
 
 
@@ -106,9 +107,10 @@ def change(
 def list_(
     session: Session,
     every: Annotated[bool, typer.Option("--all-tenants", help="List the destinations of all tenants")] = False,
+    removed: Annotated[bool, typer.Option("--removed", help="List the removed destinations instead")] = False,
 ) -> int | None:
     """List the tenant's destinations."""
-    found = session.backend().destinations.list(tenant=None if every else session.tenant)
+    found = session.backend().destinations.list(tenant=None if every else session.tenant, removed=removed)
     board = session.operations.pausing.board()
     paused = {item.destination_id for item in found if board.over(WEBHOOK, item.destination_id, item.tenant)}
     if not session.out.is_table:
@@ -124,10 +126,11 @@ def list_(
         row: list[Cell] = [
             item.name,
             session.out.mark(
-                "disabled" if not item.enabled else "paused" if item.destination_id in paused else "enabled"
+                "disabled" if not item.enabled else "paused" if item.destination_id in paused else "enabled",
+                "removed" if item.removed else None,
             ),
             parse_url(item.settings.url).origin,
-            ", ".join(item.settings.event_types) or "*",
+            "-" if item.removed else ", ".join(item.settings.event_types) or "*",
             f"{policy.max_attempts} in {span(policy.max_age)}",
             f"{item.receiver_duplicates:,}",
         ]
@@ -147,7 +150,8 @@ def show(session: Session, name: Name) -> int | None:
     settings, policy = found.settings, found.settings.policy
     state = session.out.mark("enabled" if found.enabled else "disabled")
     if found.disabled_at is not None and not found.enabled:
-        state = session.out.mark("disabled", f"disabled {when(found.disabled_at, session.now())}: {found.disabled_why}")
+        word = "removed" if found.removed else "disabled"
+        state = session.out.mark("disabled", f"{word} {when(found.disabled_at, session.now())}: {found.disabled_why}")
     limits = settings.timeouts
     facts: list[tuple[str, Cell]] = [
         ("name", found.name),
@@ -160,7 +164,7 @@ def show(session: Session, name: Name) -> int | None:
         ),
         *(("blocked", text) for text in _closed(session, found)),
         ("url", parse_url(settings.url).origin + "/..."),
-        ("events", ", ".join(settings.event_types) or "* (all)"),
+        ("events", "-" if found.removed else ", ".join(settings.event_types) or "* (all)"),
         ("signed with", _secrets(found, session.now())),
         ("headers", "\n".join(f"{key}: {value}" for key, value in settings.headers) or "-"),
         ("attempts", f"{policy.max_attempts}, within {span(policy.max_age)}"),
@@ -267,9 +271,53 @@ def disable(session: Session, name: Name, reason: Reason, yes: Yes = False) -> i
         )
     if session.out.is_table:
         session.out.line(f"{found.name} is disabled; {plural(count, 'delivery')} held")
-        session.out.note(f"held deliveries can still expire. Undo with: redrive destination enable {found.name}")
+        undo = f"redrive destination enable {_arguments(found)}"
+        session.out.note(f"held deliveries can still expire. Undo with: {undo}")
     else:
         session.out.document({"destination_id": found.destination_id, "enabled": False, "held": count})
+    return 0
+
+
+def remove(
+    session: Session,
+    name: Name,
+    reason: Annotated[
+        str | None, typer.Option("--reason", help="Explanation for the audit log; omit for a preview", metavar="TEXT")
+    ] = None,
+    yes: Yes = False,
+) -> int | None:
+    """Remove a destination permanently and cancel its pending deliveries.
+
+    The destination stops receiving events. Its history is kept, and its name can be reused. Without --reason, this is
+    only a preview.
+
+    Example: redrive destination remove orders --reason 'customer left'
+    """
+    registry, out = session.backend().destinations, session.out
+    found = registry.get(name, tenant=session.tenant)
+    affected = registry.preview_removal(found.destination_id, actor=session.actor)
+    if out.is_table:
+        out.line(
+            f"removing {found.name} cancels {affected.waiting:,} waiting and {affected.running:,} running deliveries"
+        )
+    if reason is not None:
+        check_reason(reason)
+        out.confirm(f"remove {found.name} permanently?", yes=yes)
+        affected = registry.remove(found.destination_id, reason=reason, actor=session.actor)
+    if not out.is_table:
+        out.document({**affected.as_dict(), "removed": found.removed or reason is not None})
+    elif reason is None:
+        out.note("preview only; pass --reason to remove the destination")
+    else:
+        out.line(f"{found.name} is removed; {plural(affected.waiting, 'delivery')} cancelled")
+        out.note(f"its history is kept: redrive delivery list --destination {found.destination_id}")
+    if affected.running:
+        out.note("requests that are in flight may still succeed")
+    if affected.dead_letters:
+        out.note(
+            f"{plural(affected.dead_letters, 'dead letter')} cannot be replayed after removal; to close them: "
+            f"redrive dead discard --destination {found.destination_id} --reason ..."
+        )
     return 0
 
 
@@ -314,6 +362,11 @@ def rotate_secret(
     return 0
 
 
+def _arguments(found: Destination) -> str:
+    """Format the arguments that identify a destination in a suggested command."""
+    return found.name if found.tenant == "default" else f"{found.name} --tenant {shlex.quote(found.tenant)}"
+
+
 def _print(session: Session, made: Destination, text: str) -> None:
     if session.out.is_table:
         session.out.line(text)
@@ -343,4 +396,5 @@ command(group, "show", settings=("tenant",))(show)
 command(group, "test", settings=("tenant", "actor", "allowed_private", "allowed_ports"))(probe)
 command(group, "enable", settings=("tenant", "actor"))(enable)
 command(group, "disable", settings=("tenant", "actor"))(disable)
+command(group, "remove", settings=("tenant", "actor"))(remove)
 command(group, "rotate-secret", settings=("tenant", "actor"))(rotate_secret)

@@ -16,10 +16,12 @@ from redrive.cli.commands.redrive_output import (
     Ids,
     Mended,
     Redrive,
+    acknowledge,
     document,
     pacing,
     selection,
     sentence,
+    show_resend,
     show_sample,
     show_survey,
 )
@@ -116,8 +118,11 @@ def show(session: Session, redrive: Redrive) -> int | None:
         )
         for g in shown["groups"]
     ]
-    out.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
-    show_sample(session, shown["sample"], view.created_at)
+    if view.is_resend:
+        show_resend(session, shown, view.rate, backfill=view.selection["backfill"])
+    else:
+        out.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
+        show_sample(session, shown["sample"], view.created_at)
     died = [utc_us(datetime.fromisoformat(shown[name]), name) for name in ("oldest_at", "newest_at") if shown[name]]
     approved = "not required" if not view.needs_approval else "not yet"
     if view.approver is not None and view.approved_at is not None:
@@ -130,7 +135,7 @@ def show(session: Session, redrive: Redrive) -> int | None:
             ("canary", f"{view.canary:,} sent first; the rest wait for their outcomes" if view.canary else "none"),
             ("auto-halt", f"when more than {view.halt_percent}% failed again"),
             ("retry budget", plural(view.attempts, "attempt")),
-            ("dead-lettered", " to ".join(map(utc, died))),
+            ("accepted" if view.is_resend else "dead-lettered", " to ".join(map(utc, died))),
             ("tenants", ", ".join(shown["tenants"])),
             (
                 "excluded",
@@ -160,8 +165,8 @@ def items(
         ("DELIVERY", "VERDICT", "STATE", "WHY", "WHEN"),
         [
             (
-                item.delivery or "no longer on the ledger",
-                "in doubt" if item.in_doubt else "safe",
+                item.delivery or item.event or "no longer on the ledger",
+                "duplicate" if item.original else "in doubt" if item.in_doubt else "safe",
                 item.state.replace("_", " "),
                 item.why or "-",
                 "-" if item.at is None else when(item.at, now),
@@ -198,7 +203,7 @@ def approve(session: Session, redrive: Redrive, reason: Reason, digest: Digest =
     """
     check_reason(reason)
     view = session.backend().plans.approve(redrive, reason=reason, actor=session.actor, digest=digest)
-    session.out.tell(f"approved by {view.approver}; start it with: redrive release start {view.id}")
+    acknowledge(session, view, f"approved by {view.approver}; start it with: redrive release start {view.id}")
     return 0
 
 
@@ -206,7 +211,7 @@ def reject(session: Session, redrive: Redrive, reason: Reason) -> int | None:
     """Reject a replay plan, leaving its dead letters unchanged."""
     check_reason(reason)
     view = session.backend().plans.reject(redrive, reason=reason, actor=session.actor)
-    session.out.tell(f"rejected: {view.id}; its dead letters are unchanged")
+    acknowledge(session, view, f"rejected: {view.id}; nothing was sent")
     return 0
 
 

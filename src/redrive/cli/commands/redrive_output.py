@@ -42,6 +42,11 @@ WHY: Final[Mapping[str, str]] = {
     LeftOut.POSSIBLE_COPY: "may have been imported twice: to replay them, select them with --category possible_copy",
     LeftOut.TASK_EXPIRED: "are expired Celery tasks, which Celery would discard",
     LeftOut.UNKNOWN_ORIGIN: "failed in a queue that is not configured: add it to [queues], then import again",
+    LeftOut.DESTINATION_REMOVED: "have a destination that was removed",
+    LeftOut.NOT_DELIVERED: "have not been delivered",
+    LeftOut.UNSUBSCRIBED: "have an event type that the destination does not subscribe to",
+    LeftOut.ALREADY_SENT: "already have a delivery to this destination",
+    LeftOut.PAYLOAD_DELETED: "have a payload that ledger retention has deleted",
 }
 _SKIPPED: Final[Mapping[str, str]] = {
     "took_effect": "confirmed as applied since planning",
@@ -200,6 +205,30 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
         out.note(f"since they were dead-lettered: {evidence.text}")
 
 
+def show_resend(session: Session, preview: Mapping[str, Any], rate: Rate, *, backfill: bool) -> None:
+    """Print the preview of a resend, given in its stored form."""
+    out, names, count = session.out, session.operations.destination_names(), preview["selected"]
+    rows = [
+        (
+            names.get(group["destination"], group["destination"]),
+            group["category"],
+            *(f"{group[key]:,}" if group[key] else "·" for key in ("matches", "left_out", "again")),
+        )
+        for group in preview["groups"]
+    ]
+    counts = ("MATCHING", "EXCLUDED", "TO SEND")
+    if rows:
+        out.table(("DESTINATION", "EVENT TYPE", *counts), rows, right=counts)
+    takes = span(round(count * 1e6 / rate.per_second))
+    out.line(
+        f"{plural(count, 'event')} to send; at {rate} that takes {takes}" if count else "nothing to send", style="bold"
+    )
+    if count and not backfill:
+        out.warn("these events were already delivered; each gets a new webhook-id, so receivers will process it again")
+    for why, excluded in preview["left_out"].items():
+        out.note(f"excluded: {excluded:,} that {WHY.get(why, why)}")
+
+
 def show_sample(session: Session, deliveries: Sequence[str], planned_at: int | None = None) -> None:
     """Print a plan's sample (the newest, the oldest and an ambiguous delivery) and whether each is safe to replay."""
     from redrive.ledger.queries.filters import DeadFilter
@@ -236,7 +265,23 @@ def sentence(view: RedriveView, now: int) -> str:
         return f"{what}, replaying at {view.pace}: {progress.released + progress.skipped:,} so far"
     if state is State.DONE:
         return f"{what}, done: {progress.delivered:,} were delivered"
-    return f"{what}, {state}: {progress.to_go:,} not sent and still dead-lettered"
+    return f"{what}, {state}: {progress.to_go:,} not sent" + ("" if view.is_resend else " and still dead-lettered")
+
+
+def _status(session: Session, view: RedriveView) -> str:
+    """Summarize a replay like :func:`sentence`, but name any obstacles instead of a rate that it cannot reach."""
+    obstacles = session.backend().releases.obstacles(view.id)
+    if not obstacles:
+        return sentence(view, session.now())
+    return f"{view.id}: {plural(view.selected, 'delivery')}, delayed: {'; '.join(one.text for one in obstacles)}"
+
+
+def acknowledge(session: Session, view: RedriveView, text: str | None = None) -> None:
+    """Report a change to a replay with ``text``, by default its status, or as a document in the JSON modes."""
+    if session.out.is_table:
+        session.out.tell(text or _status(session, view))
+    else:
+        session.out.document(document(session, view))
 
 
 def totals(view: RedriveView) -> str:
@@ -263,7 +308,7 @@ def show_report(session: Session, view: RedriveView) -> None:
     ]
     if rows:
         out.table(("COUNT", "WHAT", "WHY", "LATEST"), rows, right=("COUNT",))
-    out.note(sentence(view, now))
+    out.note(_status(session, view))
     if view.has_imports:
         out.note("for imported messages, delivered means published, not seen again in the dead-letter queue")
         if view.progress.under_way:
@@ -287,7 +332,8 @@ def document(session: Session, view: RedriveView) -> dict[str, Any]:
     """Return a replay and its report as a JSON object."""
     reasons = [reason.as_dict() for reason in session.backend().releases.reasons(view.id)]
     progress = view.progress
-    rest = {"under_way": progress.under_way, "to_go": progress.to_go}
+    obstacles = [one.as_dict() for one in session.backend().releases.obstacles(view.id)]
+    rest = {"under_way": progress.under_way, "to_go": progress.to_go, "obstacles": obstacles}
     return {**view.as_dict(), "state": view.standing(session.now()).value, **rest, "reasons": reasons}
 
 

@@ -5,20 +5,32 @@ from __future__ import annotations
 import contextlib
 import signal
 import threading
+import time
 from collections.abc import Iterator
-from typing import Annotated
+from typing import Annotated, Final
 
 import typer
 
 from redrive.cli.command import INTERRUPTED, Reason, check_reason, command
-from redrive.cli.commands.redrive_output import Redrive, Wait, attended, document, sentence, show_report, status_of
+from redrive.cli.commands.redrive_output import (
+    Redrive,
+    Wait,
+    acknowledge,
+    attended,
+    document,
+    sentence,
+    show_report,
+    status_of,
+)
 from redrive.cli.output import plural
 from redrive.cli.session import Session
 from redrive.cli.values import read_seconds
 from redrive.domain.gates import Rate
-from redrive.errors import Forbidden, InvalidInput
+from redrive.errors import InvalidInput
 from redrive.ledger.tables.redrives import RedriveView
 
+_CHECK_S: Final = 2.0
+"""Seconds between checks for blocked destinations and missing workers while watching."""
 group = typer.Typer(help="Start, watch, halt or resume a planned replay.", no_args_is_help=True)
 Some = Annotated[str | None, typer.Argument(help="Replay ID (rdr_...); omit with --all", metavar="[ID]")]
 
@@ -29,7 +41,8 @@ def start(session: Session, redrive: Redrive) -> int | None:
     Returns immediately. Running workers, or redrive release watch, requeue the deliveries at the planned rate.
     """
     view = session.backend().releases.start(redrive, actor=session.actor, attended=attended())
-    session.out.tell(f"{sentence(view, session.now())}; see: redrive release watch {view.id}")
+    acknowledge(session, view)
+    session.out.note(f"see: redrive release watch {view.id}")
     return 0
 
 
@@ -43,18 +56,40 @@ def watch(session: Session, redrive: Redrive, wait: Wait = "1m") -> int | None:
     return INTERRUPTED if stopped else status_of(view)
 
 
+def follow(session: Session, view: RedriveView, wait_s: float) -> int:
+    """Watch a replay that the command has just created, or explain how to get it approved. Return the exit code."""
+    if not view.awaits_approval:
+        view, stopped = watched(session, view.id, wait_s, halt=True)
+        return INTERRUPTED if stopped else status_of(view)
+    if session.out.is_table:
+        session.out.line(sentence(view, session.now()), style="bold")
+        session.out.note(f"a second person must approve it: redrive plan approve {view.id} --reason ...")
+        session.out.note(f"then start it: redrive release start {view.id}")
+    else:
+        session.out.document(document(session, view))
+    return 8
+
+
 def watched(session: Session, redrive: str, wait_s: float, *, halt: bool = False) -> tuple[RedriveView, bool]:
     """Watch a replay and print its report. Ctrl-C halts the replay if ``halt`` is true.
 
     Returns the replay and whether Ctrl-C was pressed.
     """
     releases = session.backend().releases
+    warned, check_at = set[str](), 0.0
+
+    def seen(view: RedriveView) -> None:
+        nonlocal warned, check_at
+        if session.out.is_table and time.monotonic() >= check_at:
+            current = {one.text for one in releases.obstacles(view.id)}
+            for text in sorted(current - warned):
+                session.out.warn(text)
+            warned, check_at = current, time.monotonic() + _CHECK_S
+        progress(view.released + view.skipped, view.selected)
+
     with _interruptible() as stop:
-        _warn_if_no_worker(session, redrive)
         with session.out.progress("replaying") as progress:
-            view = releases.watch(
-                redrive, stop=stop, wait_s=wait_s, seen=lambda now: progress(now.released + now.skipped, now.selected)
-            )
+            view = releases.watch(redrive, stop=stop, wait_s=wait_s, seen=seen)
         if stop.is_set() and halt and view.state == "releasing":
             view = releases.halt(redrive, reason="interrupted at the command line", actor=session.actor)
     if session.out.is_table:
@@ -62,13 +97,6 @@ def watched(session: Session, redrive: str, wait_s: float, *, halt: bool = False
     else:
         session.out.document(document(session, view))
     return view, stop.is_set()
-
-
-def _warn_if_no_worker(session: Session, redrive: str) -> None:
-    with contextlib.suppress(Forbidden):  # A restricted token cannot list workers.
-        idle = all(worker.silent for worker in session.operations.workers())
-        if idle and session.backend().plans.show(redrive).state == "releasing":
-            session.out.warn("no worker is running to send this replay; start one: redrive worker")
 
 
 def halt(
@@ -91,13 +119,16 @@ def halt(
     releases = session.backend().releases
     if redrive is not None:
         view = releases.halt(redrive, reason=reason, actor=session.actor)
-        session.out.tell(f"halted: {view.progress.to_go:,} of {plural(view.selected, 'delivery')} not sent")
+        acknowledge(session, view, f"halted: {view.progress.to_go:,} of {plural(view.selected, 'delivery')} not sent")
         if view.progress.under_way:
             session.out.note(
                 f"{view.progress.under_way:,} had already started and will keep retrying; redrive pause stops them too"
             )
         return 0
     halted = releases.halt_all(reason=reason, actor=session.actor)
+    if not session.out.is_table:
+        session.out.document({"halted": halted})
+        return 0
     session.out.tell(f"halted {plural(len(halted), 'replay')}" + (f": {', '.join(halted)}" if halted else ""))
     return 0
 
@@ -116,7 +147,7 @@ def resume(
     view = session.backend().releases.resume(
         redrive, reason=reason, actor=session.actor, rate=pace, attended=attended()
     )
-    session.out.tell(sentence(view, session.now()))
+    acknowledge(session, view)
     return 0
 
 
@@ -129,7 +160,7 @@ def set_rate(
     """Change a replay's rate, up to the planned rate."""
     check_reason(reason)
     view = session.backend().releases.set_rate(redrive, Rate.parse(rate), reason=reason, actor=session.actor)
-    session.out.tell(sentence(view, session.now()))
+    acknowledge(session, view)
     return 0
 
 
@@ -137,7 +168,7 @@ def end(session: Session, redrive: Redrive, reason: Reason) -> int | None:
     """End a replay permanently. Unsent deliveries remain dead letters and can join another plan."""
     check_reason(reason)
     view = session.backend().releases.end(redrive, reason=reason, actor=session.actor)
-    session.out.tell(sentence(view, session.now()))
+    acknowledge(session, view)
     return 0
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import typer
 
-from redrive.cli.command import INTERRUPTED, Yes, check_reason, command
+from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.redrive_output import (
     PACING,
     SELECTION,
@@ -14,14 +14,11 @@ from redrive.cli.commands.redrive_output import (
     Mended,
     Wait,
     attended,
-    document,
     pacing,
     selection,
-    sentence,
     show_survey,
-    status_of,
 )
-from redrive.cli.commands.release import watched
+from redrive.cli.commands.release import follow
 from redrive.cli.output import plural
 from redrive.cli.session import Session
 from redrive.cli.values import read_seconds
@@ -70,13 +67,4 @@ def replay(
     view = plans.create(
         chosen, reason=reason, actor=session.actor, pacing=how, seen=found, start=True, attended=attended()
     )
-    if view.awaits_approval:
-        if not session.out.is_table:
-            session.out.document(document(session, view))
-            return 8
-        session.out.line(sentence(view, session.now()), style="bold")
-        session.out.note(f"a second person must approve it: redrive plan approve {view.id} --reason ...")
-        session.out.note(f"then start it: redrive release start {view.id}")
-        return 8
-    view, stopped = watched(session, view.id, waits_s, halt=True)
-    return INTERRUPTED if stopped else status_of(view) or (5 if found.left_out else 0)
+    return follow(session, view, waits_s) or (5 if found.left_out else 0)

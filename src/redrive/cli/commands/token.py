@@ -77,7 +77,7 @@ def list_(session: Session) -> int | None:
         session.out.records(view.as_dict() for view in found)
         return 0
     if not found:
-        session.out.note("no tokens; create one with: redrive token create")
+        session.out.note("no tokens; create one with: redrive token create --role operator")
         return 0
     now = session.now()
     rows = [

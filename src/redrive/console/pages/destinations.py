@@ -23,6 +23,7 @@ from redrive.insight.tuning.recovery import Recovery
 from redrive.ledger.limits.gates import ANSWERS, OPERATOR, GateView
 from redrive.ledger.records import TimelineEntry
 from redrive.ledger.stats.attempt_history import Selection
+from redrive.ledger.tables.destinations import REMOVED
 from redrive.operations.history import History
 from redrive.webhooks.privileged_settings import may_set_all
 from redrive.webhooks.url import parse_url
@@ -99,6 +100,8 @@ def _standing(visit: Visit) -> Standing:
 def show(visit: Visit) -> Response:
     """Render a destination's page."""
     standing = _standing(visit)
+    if standing.tenant is not None and REMOVED in standing.name:
+        return visit.go(f"/destinations/{standing.destination}/remove")
     since = standing.since_at if standing.does is Does.FAILS else None
     answers, slices = Overview(visit.app.ledger).history(standing.destination, _WINDOW_US, failing_since_at=since)
     registered = visit.app.destinations.get(standing.destination) if standing.tenant is not None else None

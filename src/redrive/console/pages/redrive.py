@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import fields
 from typing import Final
 
@@ -12,7 +12,7 @@ from redrive.console import background_queries as late
 from redrive.console import filters as choosing
 from redrive.console.background_queries import Task
 from redrive.console.charts import Bars, pace, portions
-from redrive.console.formatting import LEFT_OUT, SKIPPED, ago, clock, plural, sentence
+from redrive.console.formatting import LEFT_OUT, SKIPPED, ago, clock, dated, plural, sentence
 from redrive.console.pages.home import Headline
 from redrive.console.pages.redrives import Check, bounds, sign, twice
 from redrive.console.request_context import Visit
@@ -26,6 +26,7 @@ from redrive.ledger.queries.filters import AuditFilter
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.operations.audit import csv_lines
 from redrive.operations.audit_descriptions import Change
+from redrive.recovery.obstacles import Obstacle
 from redrive.recovery.plans import Item
 from redrive.recovery.preview import Group
 
@@ -59,6 +60,7 @@ def show(visit: Visit) -> Response:
     changes = None if asked is None else _changes(visit, view, seen=asked == _SEEN)
     if changes is not None and view.selected > late.QUICK and asked != _SEEN:
         return visit.go(f"/redrives/{view.id}", changes=_SEEN)  # refreshing this URL reuses the result
+    obstacles = visit.app.releases.obstacles(view.id, actor=visit.actor)
     return visit.page(
         "redrive-plan.html" if planned else "redrive.html",
         "redrives",
@@ -69,7 +71,7 @@ def show(visit: Visit) -> Response:
         progress=view.progress,
         portions=portions,
         sign=sign(view, now),
-        headline=headline(visit, view),
+        headline=headline(visit, view, obstacles),
         typed=typed(visit, view),
         own=is_same_person(visit.actor, view.author),
         approver=visit.may(Role.APPROVER),
@@ -87,7 +89,7 @@ def show(visit: Visit) -> Response:
         checks=[*bounds(visit, view.shown.get("tenants", ()), view.selected), *_approval_check(visit, view)],
         canary=None if planned or not view.canary else canary(visit.app.releases.canary(view.id)),
         skipped=SKIPPED,
-        pace=_pace(visit, view),
+        pace=None if view.is_resend or any(one.code != "no_worker" for one in obstacles) else _pace(visit, view),
         steps=[step(one) for one in reversed(steps)],
         takes=round(view.selected * 1e6 / view.rate.per_second),
         address=visit.public(f"/redrives/{view.id}"),
@@ -147,9 +149,8 @@ def download(visit: Visit) -> Response:
                 return
 
     named = {"content-disposition": f'attachment; filename="{view.id}.csv"'}
-    return StreamingResponse(
-        csv_lines(items(), [each.name for each in fields(Item)]), media_type="text/csv; charset=utf-8", headers=named
-    )
+    columns = [each.name for each in fields(Item) if view.is_resend or each.name not in ("event", "original")]
+    return StreamingResponse(csv_lines(items(), columns), media_type="text/csv; charset=utf-8", headers=named)
 
 
 def _found(visit: Visit) -> RedriveView:
@@ -175,20 +176,28 @@ def step(one: Change) -> tuple[int, str, str, str]:
     return entry.at, icon, tone, f"{word}{itself}{reason}"
 
 
-def headline(visit: Visit, view: RedriveView) -> Headline:
+def headline(visit: Visit, view: RedriveView, obstacles: Sequence[Obstacle] = ()) -> Headline:
     """Summarize a replay's progress."""
     now, progress, to = visit.now, view.progress, visit.targets(view)
     standing = view.standing(now)
+    noun, verb = "dead letter", "replay"
+    if view.is_resend:
+        noun, verb = "event", "backfill" if view.selection["backfill"] else "resend"
     if standing is State.PLANNED:
-        many = plural(view.selected, "dead letter")
+        many = plural(view.selected, noun)
         asked = f"Requested by {view.author} at {clock(view.created_at, now)}: “{view.reason}”."
         if view.awaits_approval:
-            return Headline("todo", "warn", f"Replay {many} to {to}?", asked)
-        return Headline("plan", "", f"Ready to replay {many} to {to}", asked)
+            return Headline("todo", "warn", f"{verb.capitalize()} {many} to {to}?", asked)
+        return Headline("plan", "", f"Ready to {verb} {many} to {to}", asked)
     if standing is State.RELEASING and all(one.stale for one in visit.app.operations.workers()):
         waits = plural(progress.to_go + progress.under_way, "delivery")
         title = f"No worker is running: {waits} waiting"
-        return Headline("dead", "bad", title, f"{progress.released:,} sent so far. Start a worker to send the rest.")
+        return Headline(
+            "dead", "bad", title, f"{progress.delivered:,} delivered so far. Start a worker to send the rest."
+        )
+    if obstacles:
+        title = f"{progress.delivered:,} of {progress.selected:,} delivered; the {verb} is delayed"
+        return Headline("pause", "warn", title, " ".join(f"{sentence(dated(one.text, now))}." for one in obstacles))
     if standing is State.RELEASING:
         left = round(progress.to_go * 1e6 / view.pace.per_second)
         ends = (
@@ -207,7 +216,7 @@ def headline(visit: Visit, view: RedriveView) -> Headline:
         title = f"Halted {who} at {clock(view.decided_at or now, now)}: {progress.to_go:,} not sent"
         under = f" Deliveries in progress ({progress.under_way:,}) keep retrying." if progress.under_way else ""
         return Headline(
-            "halt", "bad", title, f"{sentence(view.decided_why or '')}. No more dead letters will be sent.{under}"
+            "halt", "bad", title, f"{sentence(view.decided_why or '')}. No more {noun}s will be sent.{under}"
         )
     ended = view.ended_at or now
     began = f"Started at {clock(view.started_at, now)} and ended at " if view.started_at is not None else "Ended at "
@@ -218,7 +227,7 @@ def headline(visit: Visit, view: RedriveView) -> Headline:
         title += f", {progress.failed:,} failed again" if progress.failed else ""
         return Headline("ok", "ok", title, lead)
     title = f"{standing.capitalize()}: {progress.to_go:,} of {progress.selected:,} not sent"
-    return Headline("off", "off", title, f"{lead} Unsent dead letters can be included in another replay.")
+    return Headline("off", "off", title, f"{lead} Unsent {noun}s can be included in another {verb}.")
 
 
 # --- actions -----------------------------------------------------------------------------------------

@@ -27,7 +27,7 @@ _CONFLICT_HINT: Final = (
 )
 
 
-def _destination(visit: Visit) -> Destination:
+def requested_destination(visit: Visit) -> Destination:
     """Return the requested destination. Raises :class:`NotFound` if it is unknown or another tenant's."""
     one = str(visit.request.path_params["id"])
     if one not in visit.destinations:
@@ -38,7 +38,7 @@ def _destination(visit: Visit) -> Destination:
 
 def show(visit: Visit) -> Response:
     """Render the settings forms."""
-    found = _destination(visit)
+    found = requested_destination(visit)
     gate = gate_at(visit, Gate(GateKind.DESTINATION, found.destination_id))
     if isinstance(visit.error, Conflict):  # show the other user's values in fields that this user did not edit
         visit.form = {name: text for name, text in visit.form.items() if text != visit.seen.get(name)}
@@ -72,7 +72,7 @@ def _limits(gate: GateView | None) -> dict[str, str]:
 
 def limit(visit: Visit) -> Response:
     """Set the rate and concurrency limits for all workers. Raises :class:`Conflict` after a concurrent edit."""
-    found, reason = _destination(visit), visit.form.get("reason", "")
+    found, reason = requested_destination(visit), visit.form.get("reason", "")
     check_reason(reason)
     gate = Gate(GateKind.DESTINATION, found.destination_id)
     view = gate_at(visit, gate)
@@ -112,7 +112,7 @@ def _time(us: int) -> str:
 
 def change(visit: Visit) -> Response:
     """Save the edited fields. Raises :class:`Conflict` after a concurrent edit."""
-    found = _destination(visit)
+    found = requested_destination(visit)
     if visit.seen.get("edition") != found.settings.digest():
         raise Conflict("someone else changed the settings while you were editing", hint=_CONFLICT_HINT)
     made = _read(found.settings, visit)
@@ -168,7 +168,11 @@ def _policy(base: Policy, changes: dict[str, Any]) -> Policy:
 
 def rotate(visit: Visit) -> Response:
     """Rotate the signing secret. The old secrets also sign requests during the overlap period."""
-    found, ref, reason = _destination(visit), visit.form.get("secret", "").strip(), visit.form.get("reason", "")
+    found, ref, reason = (
+        requested_destination(visit),
+        visit.form.get("secret", "").strip(),
+        visit.form.get("reason", ""),
+    )
     permit_settings(visit.actor, found.settings, replace(found.settings, secrets=(SigningSecret(ref),)))
     check_reason(reason)
     visit.app.destinations.rotate_secret(

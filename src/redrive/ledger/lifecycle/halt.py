@@ -64,6 +64,8 @@ def give_back(tx: Tx, now: int, opened: Opened, seq: int, generation: int, fence
 def withdraw(tx: Tx, now: int, redrive: RedriveView, state: State, actor: str, reason: str) -> set[int]:
     """Turn a stopped replay's unstarted deliveries, including held ones, back into open dead letters.
 
+    A resend has no dead letters, so its unstarted deliveries are cancelled. Resuming it creates new ones.
+
     The caller must have locked the replay and halted or ended it, in this transaction or an earlier one.
 
     Returns the seqs of deliveries that were skipped because another transaction had locked them. If there are any, call
@@ -72,16 +74,20 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: State, actor: str, r
     steady(tx)  # allow sorting, because an index in delivery order would scan every replay's items
     free = {row[0] for row in tx.rows(sql("redrive_unbegun_lock"), (redrive.number,))}
     steady(tx, sort=False)
-    unstarted = redrives.unstarted(tx, redrive.number)
+    unstarted = redrives.unstarted(tx, redrive.number, resend=redrive.is_resend)
     found = [one for one in unstarted if one.seq in free and one.disposition == Disposition.WAITING]
     others = {one.seq for one in unstarted if one.seq not in free}
     if not found:
         return others
-    tx.run(sql("redrive_withdraw"), (int_array(tx, sorted(one.seq for one in found)),))
-    letters = int_array(tx, (one.letter for one in found))
-    tx.run(sql("redrive_letters"), (letters, DeadLetterState.OPEN.value))
+    if redrive.is_resend:
+        tx.many(sql("cancel_waiting"), [(one.seq,) for one in found])
+    else:
+        tx.run(sql("redrive_withdraw"), (int_array(tx, sorted(one.seq for one in found)),))
+        letters = int_array(tx, (one.letter for one in found))
+        tx.run(sql("redrive_letters"), (letters, DeadLetterState.OPEN.value))
+    kind = "cancelled" if redrive.is_resend else WITHDRAWN
     entry = (None, str(actor), f"{redrive.id} is {state}: {reason}"[:1000])
-    history = [(one.seq, now, WITHDRAWN, one.generation, one.fence, *entry) for one in found]
+    history = [(one.seq, now, kind, one.generation, one.fence, *entry) for one in found]
     tx.many(sql("transition_insert"), history)
     held = [one.letter for one in found if one.hold == Hold.OPERATOR]
     to_go = [one.letter for one in found if one.hold != Hold.OPERATOR]
@@ -92,5 +98,7 @@ def withdraw(tx: Tx, now: int, redrive: RedriveView, state: State, actor: str, r
 
 
 def _items(tx: Tx, now: int, redrive: RedriveView, letters: Sequence[int], state: str, why: str | None) -> None:
-    if letters:
+    if letters and redrive.is_resend and state == "to_go":
+        tx.many(sql("resend_item_set"), [(redrive.number, item, state, why, now, 0) for item in letters])
+    elif letters:
         tx.run(sql("redrive_items_set"), (redrive.number, int_array(tx, letters), state, why, now))

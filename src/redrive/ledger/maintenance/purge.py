@@ -253,6 +253,7 @@ class _Run:
             nonlocal emptied
             steady(tx)
             tx.rows(sql("purge_begin"))
+            tx.rows(sql("purge_event_lock"), (int_array(tx, events),))  # a backfill may be adding a delivery
             emptied = tx.run(sql("purge_event"), (int_array(tx, events), now))
             tx.rows(sql("purge_end"))
             return tx.run(sql("retention_events_passed"), (before, passed))

@@ -17,6 +17,7 @@ from redrive.ledger.queries.criteria import DeliveryFilter as DeliveryFilter
 from redrive.ledger.queries.schema import attempt, compiled, transition
 from redrive.ledger.records import ABSENT
 from redrive.ledger.tables.audit import CLOCK, CLOCK_REPAIRED
+from redrive.ledger.tables.resends import RESEND
 from redrive.ledger.tx import Row, Tx
 
 Clause = sa.ColumnElement[bool]
@@ -91,10 +92,12 @@ def _successes(seq: sa.ColumnElement[Any]) -> tuple[Select, Select]:
 
 
 def brought_back(redrive_id: str, seq: sa.ColumnElement[int], *clauses: Clause) -> Clause:
-    """Build a condition that a replay requeued the delivery, in a generation that matches ``clauses``."""
+    """Build a condition that a replay requeued the delivery in a generation matching ``clauses``, or created it."""
     g, r = schema.generation, schema.redrive
     number = sa.select(r.c.redrive).where(r.c.redrive_id == redrive_id).scalar_subquery()
-    return exists(g, g.c.seq == seq, g.c.redrive_item == number, *clauses)
+    t = transition.c
+    created = _one(transition, t.seq == seq, t.kind == RESEND, t.category == redrive_id)
+    return sa.union_all(_one(g, g.c.seq == seq, g.c.redrive_item == number, *clauses), created).exists()
 
 
 def _has(table: Any, flag: Flag) -> sa.ColumnElement[bool]:

@@ -33,8 +33,8 @@ state: Final = _table(
     " leased_until started_at deferrals ambiguous cancel_requested",
     "last_category",
 )
-event: Final = _table("event", "event_seq", "event_key event_type tenant", "event_id")
-identity: Final = _table("identity", "seq", "", "delivery_id")
+event: Final = _table("event", "event_seq accepted_at purged_at", "event_key event_type tenant", "event_id")
+identity: Final = _table("identity", "seq purged_at", "", "delivery_id")
 generation: Final = _table("generation", "seq generation policy_version redrive_item", "")
 redrive: Final = _table("redrive", "redrive started_at", "redrive_id")
 worker: Final = _table("worker", "worker", "name")
@@ -47,7 +47,7 @@ attempt: Final = _table(
     "attempt", "seq fence generation worker ended_at status flags", "outcome category excerpt location message"
 )
 idempotent_handler: Final = _table("idempotent_handler", "first_worker", "handler")
-transition: Final = _table("transition", "seq", "kind")
+transition: Final = _table("transition", "seq", "kind category")
 audit: Final = _table("audit", "audit at", "actor role source action target reason before after", "digest")
 destination: Final = _table("destination", "", "destination_id name")
 

@@ -23,6 +23,8 @@ from redrive.ledger.statements import sql
 from redrive.ledger.tables.history import hold_of
 from redrive.ledger.tx import Row, Tx
 
+_LINKS: Final = {"resend": "created in resend", "copy_of": "a copy of", "resent": "sent again as"}
+"""Wording of the history entries whose category is the ID of a resend or of a linked delivery."""
 TOMBSTONE: Final = "retention deleted it and kept only its ID, for deduplication"
 """The error hint for a purged delivery."""
 _FLAG_TEXT: Final = {
@@ -291,6 +293,8 @@ class _Timeline:
             text = f"closed{who} without another attempt{because}"
         elif kind == "corrected":
             text = f"corrected{who}{because}; the new delivery is {category}"
+        elif kind in _LINKS:
+            text = f"{_LINKS[kind]} {category}{who}{because}"
         elif kind == OVER_CEILING:
             text = f"accepted above the queue depth limit{because}"
         elif kind == "rescheduled":

@@ -72,7 +72,10 @@ VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13)
 ON CONFLICT (event_id) DO NOTHING
 
 -- name: event_deliveries (sqlite)
-SELECT seq, delivery_id FROM delivery WHERE event_seq = ?1 ORDER BY seq
+-- The deliveries created by publishing an event, without those of resends. ?1 event_seq
+SELECT seq, delivery_id FROM delivery d
+WHERE event_seq = ?1 AND NOT EXISTS (SELECT 1 FROM transition t WHERE t.seq = d.seq AND t.kind = 'resend')
+ORDER BY seq
 
 -- name: repeat_insert (postgres)
 -- Record a repeated enqueue. Rows are numbered on read, so that producers do not contend for a counter.

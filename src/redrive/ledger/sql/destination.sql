@@ -202,3 +202,27 @@ SELECT destination, sum(count)::bigint FROM {schema}.receiver_duplicate GROUP BY
 
 -- name: receiver_duplicates (sqlite)
 SELECT destination, count FROM receiver_duplicate
+
+-- name: destination_lock
+SELECT 1 FROM {schema}.destination WHERE destination_id = $1::text FOR UPDATE
+
+-- name: destination_remove
+-- $1 destination $2 new name $3 reason $4 now
+UPDATE {schema}.destination
+SET name = $2::text, enabled = 0, disabled_at = $4::bigint, disabled_why = $3::text, updated_at = $4::bigint,
+    probe_at = NULL, probe_seq = NULL
+WHERE destination_id = $1::text
+
+-- name: removal_counts
+-- A destination's waiting and running deliveries, and its open dead letters. $1 destination
+SELECT count(CASE WHEN s.disposition = 0 THEN 1 END), count(CASE WHEN s.disposition = 1 THEN 1 END),
+       (SELECT count(*) FROM {schema}.dead_letter x WHERE x.destination = $1::text AND x.state = 'open')
+FROM {schema}.delivery_state s CROSS JOIN {schema}.delivery d
+WHERE s.disposition <= 1 AND d.seq = s.seq AND d.destination = $1::text AND d.handler = 'webhook'
+
+-- name: removal_pending
+-- A destination's unfinished deliveries. $1 destination $2 after seq $3 limit
+SELECT d.seq FROM {schema}.delivery d
+WHERE d.destination = $1::text AND d.seq > $2::bigint AND d.handler = 'webhook'
+  AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) <= 1
+ORDER BY d.seq LIMIT $3::bigint

@@ -1,11 +1,12 @@
 -- Queries for `redrive doctor`, which samples the newest deliveries and their outcomes.
 
 -- name: doctor_deliveries (postgres)
--- The newest deliveries, with their idempotency keys. $1 cap
+-- The newest deliveries, with their idempotency keys. Resends are deliberate duplicates, so they are left out. $1 cap
 SELECT d.seq, d.delivery_id, d.handler, d.tenant, d.destination, coalesce(e.event_key, d.key), d.payload_hash,
        d.max_attempts, d.deadline_at, d.first_queued_at
 FROM {schema}.delivery d
 LEFT JOIN LATERAL (SELECT e.event_key FROM {schema}.event e WHERE e.event_seq = d.event_seq OFFSET 0) AS e ON true
+WHERE (SELECT count(*) FROM {schema}.transition t WHERE t.seq = d.seq AND t.kind = 'resend') = 0
 ORDER BY d.seq DESC
 LIMIT $1::bigint
 
@@ -15,6 +16,7 @@ SELECT d.seq, d.delivery_id, d.handler, d.tenant, d.destination, coalesce(e.even
 FROM delivery d
 CROSS JOIN identity i ON i.seq = d.seq
 LEFT JOIN event e ON e.event_seq = d.event_seq
+WHERE NOT EXISTS (SELECT 1 FROM transition t WHERE t.seq = d.seq AND t.kind = 'resend')
 ORDER BY d.seq DESC
 LIMIT ?1
 
@@ -32,7 +34,7 @@ SELECT g.seq, g.generation, g.max_attempts, g.deadline_at, g.opened_at
 FROM {schema}.generation g
 WHERE g.seq >= $1::bigint
   AND NOT EXISTS (SELECT 1 FROM {schema}.transition t
-                  WHERE t.seq = g.seq AND t.generation = g.generation AND t.kind = 'withdrawn')
+                  WHERE t.seq = g.seq AND (t.kind = 'resend' OR (t.generation = g.generation AND t.kind = 'withdrawn')))
 ORDER BY g.seq DESC, g.generation DESC
 LIMIT $2::bigint
 

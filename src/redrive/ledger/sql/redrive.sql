@@ -168,10 +168,24 @@ WHERE i.redrive = $1::bigint AND i.dead_letter > $2::bigint
 ORDER BY i.dead_letter LIMIT $3::bigint
 
 -- name: redrive_next
--- The next items to release. $1 redrive $2 after this dead letter $3 limit
-SELECT dead_letter, seq, ambiguous FROM {schema}.redrive_item
-WHERE redrive = $1::bigint AND dead_letter > $2::bigint AND state = 'to_go'
-ORDER BY dead_letter LIMIT $3::bigint
+-- The next items to release, as obstacles.Candidate. $1 redrive $2 after this dead letter $3 limit
+SELECT i.dead_letter, i.seq, i.ambiguous,
+       coalesce((SELECT d.handler FROM {schema}.delivery d WHERE d.seq = i.seq), ''),
+       coalesce((SELECT d.destination FROM {schema}.delivery d WHERE d.seq = i.seq), ''),
+       coalesce((SELECT d.tenant FROM {schema}.delivery d WHERE d.seq = i.seq), '')
+FROM (SELECT dead_letter, seq, ambiguous FROM {schema}.redrive_item
+      WHERE redrive = $1::bigint AND dead_letter > $2::bigint AND state = 'to_go'
+      ORDER BY dead_letter LIMIT $3::bigint) i
+ORDER BY i.dead_letter
+
+-- name: redrive_waiting
+-- Count the queued deliveries that no operator holds, as obstacles.Waiting. $1 redrive $2 released since
+SELECT d.handler, d.destination, d.tenant, d.envelope_version, count(*), count(CASE WHEN s.attempt = 0 THEN 1 END),
+       count(CASE WHEN i.at >= $2::bigint THEN 1 END), count(CASE WHEN s.hold = 1 THEN 1 END)
+FROM {schema}.redrive_item i CROSS JOIN {schema}.delivery_state s CROSS JOIN {schema}.delivery d
+WHERE i.redrive = $1::bigint AND i.state = 'under_way' AND s.seq = i.seq AND d.seq = i.seq AND s.disposition + 0 = 0
+  AND s.hold <> 2
+GROUP BY d.handler, d.destination, d.tenant, d.envelope_version
 
 -- name: letters_lock (postgres)
 -- Lock the deliveries of these dead letters in seq order. Read them in a separate statement, because this one's

@@ -68,10 +68,10 @@ SELECT count(*), min(started_at), coalesce(sum(leased_until <= ?1), 0)
 FROM delivery_state INDEXED BY delivery_state_leased WHERE disposition = 1
 
 -- name: destinations_disabled
--- Disabled destinations and the reasons. $1 limit
+-- Disabled destinations and the reasons, without removed ones (see DestinationRow.removed). $1 limit
 SELECT destination_id, tenant, name, disabled_at, disabled_why
 FROM {schema}.destination
-WHERE enabled = 0
+WHERE enabled = 0 AND replace(name, '~', '') = name
 ORDER BY name COLLATE "C", tenant COLLATE "C"
 LIMIT $1::bigint
 

@@ -155,7 +155,8 @@ ORDER BY i.delivery_id LIMIT $2::bigint
 -- Events without the payload. The last column is whether any delivery was purged since the event was published.
 -- $1 after $2 limit
 SELECT e.event_seq, e.event_id, e.payload_hash, length(e.payload), e.accepted_at, e.fan_out,
-       (SELECT count(*) FROM {schema}.delivery d WHERE d.event_seq = e.event_seq), e.purged_at,
+       (SELECT count(*) FROM {schema}.delivery d WHERE d.event_seq = e.event_seq
+          AND (SELECT count(*) FROM {schema}.transition t WHERE t.seq = d.seq AND t.kind = 'resend') = 0), e.purged_at,
        EXISTS (SELECT 1 FROM {schema}.identity i WHERE i.purged_at >= e.accepted_at)
          OR (SELECT r.forgotten_at FROM {schema}.retention r) >= e.accepted_at
 FROM {schema}.event e WHERE e.event_seq > $1::bigint

@@ -16,6 +16,8 @@ from redrive.domain.policy import Policy
 from redrive.ledger.statements import sql, steady
 from redrive.ledger.tx import Tx
 
+REMOVED: Final = "~removed"
+"""Appended to a removed destination's name, which frees the name. Users cannot choose a name with a tilde."""
 _NEWEST: Final = 5_000
 """Number of recent deliveries searched for a duplicate reported by the destination's current URL."""
 
@@ -39,6 +41,11 @@ class DestinationRow(NamedTuple):
     probe_seq: int | None = None
     """Seq of the current trial delivery."""
     announced_at: int | None = None
+
+    @property
+    def removed(self) -> bool:
+        """Whether the destination was removed. ``disabled_at`` and ``disabled_why`` then describe the removal."""
+        return REMOVED in self.name
 
 
 def revision(tx: Tx) -> int:
@@ -72,6 +79,21 @@ def update(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) 
     tx.run(sql("subscription_clear"), (row.destination_id,))
     tx.many(sql("subscription_insert"), [(row.destination_id, text) for text in filters])
     touch(tx)
+
+
+def remove(tx: Tx, now: int, row: DestinationRow, reason: str) -> str:
+    """Disable, unsubscribe and rename a destination, and return its new name.
+
+    Having no subscription means all events, so it gets one that matches none. Older producers honour that too.
+    """
+    name = f"{row.name}{REMOVED}"
+    if find_named(tx, row.tenant, name) is not None:
+        name += f"-{row.destination_id[-8:]}"
+    tx.run(sql("destination_remove"), (row.destination_id, name, reason, now))
+    tx.run(sql("subscription_clear"), (row.destination_id,))
+    tx.run(sql("subscription_insert"), (row.destination_id, f"redrive.removed.{row.destination_id}"))
+    touch(tx)
+    return name
 
 
 def set_credential(tx: Tx, destination_id: str, credential: str | None) -> None:

@@ -125,6 +125,11 @@ class RedriveView(Record):
         """Whether the plan includes messages that were imported from a broker."""
         return Cause.IMPORTED in self.shown.get("causes", ())
 
+    @property
+    def is_resend(self) -> bool:
+        """Whether the items are events to resend or backfill, instead of dead letters."""
+        return "resend" in self.selection
+
     def may_resume(self, now: int) -> bool:
         """Return whether the replay is halted and can be resumed at ``now``.
 
@@ -249,9 +254,9 @@ class Unstarted(NamedTuple):
     """Either waiting, or leased for the first attempt."""
 
 
-def unstarted(tx: Tx, redrive: int) -> list[Unstarted]:
+def unstarted(tx: Tx, redrive: int, *, resend: bool = False) -> list[Unstarted]:
     """Return a replay's released deliveries that have no completed attempt, in dead letter order."""
-    return [Unstarted._make(row) for row in tx.rows(sql("redrive_unbegun"), (redrive,))]
+    return [Unstarted._make(row) for row in tx.rows(sql("resend_unbegun" if resend else "redrive_unbegun"), (redrive,))]
 
 
 def others(tx: Tx, now: int, redrive: int, seqs: Iterable[int]) -> list[Row]:
@@ -274,9 +279,8 @@ def settle(tx: Tx, now: int, redrive: RedriveView, limit: int) -> Settled:
     """Record the results of up to ``limit`` in-flight items that have finished."""
     if not redrive.progress.under_way:
         return Settled(redrive.progress, redrive.resumed_from, redrive.reached, 0)
-    ends = [
-        (letter, out_at, _end(*how)) for letter, out_at, *how in tx.rows(sql("redrive_ended"), (redrive.number, limit))
-    ]
+    ended = tx.rows(sql("resend_ended" if redrive.is_resend else "redrive_ended"), (redrive.number, limit))
+    ends = [(letter, out_at, _end(*how)) for letter, out_at, *how in ended]
     if len(ends) < limit:
         taken = tx.rows(sql("redrive_taken"), (redrive.number, limit - len(ends)))
         ends += [(letter, out_at, ("skipped", "purged")) for letter, out_at in taken]  # the result was purged too

@@ -225,7 +225,10 @@ RETURNS TABLE (event_seq bigint, seq bigint, delivery_id bytea) LANGUAGE plpgsql
 SET enable_seqscan = off SET plan_cache_mode = force_custom_plan SET jit = off AS $$
 BEGIN
   RETURN QUERY
-  SELECT d.event_seq, d.seq, d.delivery_id FROM {schema}.delivery d WHERE d.event_seq = ANY (events);
+  SELECT d.event_seq, d.seq, d.delivery_id FROM {schema}.delivery d
+  WHERE d.event_seq = ANY (events)
+    -- Leave out resends. Only they are queued after their event, and producers may lack the right to read transition.
+    AND d.first_queued_at = (SELECT e.accepted_at FROM {schema}.event e WHERE e.event_seq = d.event_seq);
 END
 $$;
 

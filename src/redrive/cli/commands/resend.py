@@ -1,0 +1,85 @@
+"""``resend``: send delivered events again, or backfill a destination."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final
+
+import typer
+
+from redrive.cli.command import Yes, check_reason, command
+from redrive.cli.commands.redrive_output import PACING, Wait, pacing, show_resend
+from redrive.cli.commands.release import follow
+from redrive.cli.filters import LIST_FILTERS, filter_option
+from redrive.cli.output import plural
+from redrive.cli.session import Session
+from redrive.cli.values import complete_destination, read_seconds
+from redrive.domain.instants import read_past
+from redrive.domain.recovery import LeftOut
+
+_OPTIONS: Final = {
+    "destination": filter_option(
+        str | None, "--destination", "Destination name or ID", autocompletion=complete_destination
+    ),
+    **{name: LIST_FILTERS[name] for name in ("tenant", "event_type", "event_key", "since", "until")},
+    **{name: PACING[name] for name in ("rate", "canary", "halt_percent", "attempts")},
+}
+
+
+def register(app: typer.Typer) -> None:
+    """Add this module's command to the top-level ``redrive`` command group."""
+    command(app, "resend", settings=("actor",), options=_OPTIONS)(resend)
+
+
+def resend(
+    session: Session,
+    options: dict[str, Any],
+    deliveries: Annotated[
+        list[str] | None, typer.Argument(help="IDs of delivered webhooks (dlv_...)", metavar="[ID]...")
+    ] = None,
+    backfill: Annotated[
+        bool, typer.Option("--backfill", help="Send the events that --destination has not received")
+    ] = False,
+    reason: Annotated[
+        str | None, typer.Option("--reason", help="Explanation for the audit log; omit for a preview", metavar="TEXT")
+    ] = None,
+    wait: Wait = "1m",
+    yes: Yes = False,
+) -> int | None:
+    """Send delivered events again, or backfill a new destination.
+
+    Each event gets a new delivery with a new webhook-id, so receivers process it again. A resend runs as a replay, with
+    the same rate limit, canary batch and approvals. Without --reason, stops after the preview.
+
+    Exits with 5 if deliveries failed or could not be sent, and with 8 if the resend has not finished.
+
+    Example: redrive resend --destination orders --since 3h --reason 'receiver restored from backup'
+    """
+    from redrive.recovery.resend import Resend
+
+    how, wait_s, now = pacing(options), read_seconds(wait, "wait"), session.now()
+    chosen = Resend(
+        deliveries=tuple(deliveries or ()),
+        tenant=options["tenant"],
+        destination=options["destination"],
+        event_type=options["event_type"],
+        event_id=options["event_key"],
+        since=read_past(options["since"], now, "since"),
+        until=read_past(options["until"], now, "until"),
+        backfill=backfill,
+    )
+    plans = session.backend().plans
+    found = plans.look(chosen, actor=session.actor)
+    expected = {LeftOut.ALREADY_SENT, LeftOut.UNSUBSCRIBED} if backfill else set()
+    status = 5 if reason is not None and found.left_out.keys() - expected else 0
+    if session.out.is_table:
+        show_resend(session, found.as_dict(), how.rate, backfill=backfill)
+    if reason is None or not found.selected:
+        if not session.out.is_table:
+            session.out.document(found.as_dict())
+        elif found.selected:
+            session.out.note("preview only; pass --reason to send these events")
+        return status
+    check_reason(reason)
+    session.out.confirm(f"send {plural(found.selected, 'event')} at {how.rate}?", yes=yes)
+    view = plans.create(chosen, reason=reason, actor=session.actor, pacing=how, seen=found, start=True)
+    return follow(session, view, wait_s) or status

@@ -1,0 +1,80 @@
+"""The resend page: a preview of the events to resend or backfill, and plan creation."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from starlette.responses import Response
+
+from redrive.console import filters
+from redrive.console.formatting import LEFT_OUT
+from redrive.console.pages.plan import pacing
+from redrive.console.request_context import Visit
+from redrive.domain.recovery import ATTEMPTS
+from redrive.domain.release import CANARY, HALT_PERCENT
+from redrive.errors import Conflict, InvalidInput
+from redrive.ledger.times import iso
+from redrive.recovery.plans import RATE
+from redrive.recovery.resend import Resend
+
+_PARAMETERS: Final = ("delivery", "destination", "event", "event_id", "since", "until", "backfill")
+_RESUBMIT_S: Final = 60
+"""Seconds during which resubmitting the same form returns the existing plan."""
+
+
+def _selection(visit: Visit) -> Resend | None:
+    """Build the selection, with a fixed end time. Return None until the user has chosen a destination and a start."""
+    if delivery := visit.given("delivery"):
+        return Resend(deliveries=(visit.app.operations.show(delivery, actor=visit.actor).id,))
+    if not (visit.given("destination") and (visit.given("since") or visit.given("event_id"))):
+        return None
+    return Resend(
+        destination=visit.given("destination"),
+        event_type=visit.given("event"),
+        event_id=visit.given("event_id"),
+        since=filters.past(visit, "since", visit.now),
+        until=filters.past(visit, "until", visit.now) or visit.now + 1,
+        backfill=visit.given("backfill") == "1",
+    )
+
+
+def new(visit: Visit) -> Response:
+    """Render the filters and, once they are set, the preview."""
+    query = {name: visit.given(name) for name in _PARAMETERS}
+    preview: dict[str, Any] = {"found": None}
+    try:
+        if chosen := _selection(visit):
+            found = visit.app.plans.look(chosen, actor=visit.actor)
+            times = {"since": chosen.since, "until": chosen.until}
+            preview = {
+                "found": found,
+                "to": visit.several(group.destination for group in found.groups),
+                "frozen": query | {name: iso(at) for name, at in times.items() if at is not None},
+                "second": visit.app.plans.rules().needs_second(found.selected),
+                "left_out": [(count, *LEFT_OUT[why]) for why, count in found.left_out.items()],
+                "takes": round(found.selected * 1e6 / RATE.per_second),
+            }
+    except InvalidInput as exc:
+        visit.error = visit.error or exc
+    defaults = {"rate": RATE.tokens, "canary": CANARY, "halt": f"{HALT_PERCENT}%", "attempts": ATTEMPTS}
+    return visit.page("resend.html", "redrives", "Resend events", query=query, defaults=defaults, **preview)
+
+
+def create(visit: Visit) -> Response:
+    """Create the previewed plan, and start it unless it needs approval. A double submission creates one plan."""
+    filters.check_posted(visit)
+    chosen, plans = _selection(visit), visit.app.plans
+    if chosen is None:
+        raise InvalidInput("choose a destination and a start time")
+    how, reason = pacing(visit), visit.form.get("reason", "")
+
+    def make() -> str:
+        found = plans.look(chosen, actor=visit.actor)
+        if visit.seen.get("digest") != found.digest:
+            raise Conflict("the selection has changed since the preview", hint="review it and submit again")
+        start = visit.seen.get("action") == "send"
+        return plans.create(chosen, reason=reason, actor=visit.actor, pacing=how, seen=found, start=start).id
+
+    submission = (str(visit.actor), visit.asked, frozenset(visit.form.items()))
+    task = visit.late.begin([submission], make, good_s=_RESUBMIT_S, beside=False, decided=True)
+    return visit.go(f"/redrives/{task.result()}")

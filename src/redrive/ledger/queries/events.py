@@ -1,0 +1,59 @@
+"""The search for events to backfill."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+import sqlalchemy as sa
+
+from redrive.domain.delivery import Disposition
+from redrive.domain.identity import to_text, webhook_delivery_id
+from redrive.ledger.queries.builder import unindexed
+from redrive.ledger.queries.filters import HIGHEST, DeliveryFilter, between, equal, keys_between, of_types
+from redrive.ledger.queries.schema import compiled, delivery, event, identity, state
+from redrive.ledger.tx import Tx
+
+_PAGE: Final = 500
+_CORRECTION: Final = "redrive/corrected/"
+"""Key prefix of a corrected event, which is meant for one destination only."""
+
+
+class FoundEvent(NamedTuple):
+    """An event that matches a backfill's filters."""
+
+    id: str
+    event_type: str
+    accepted_at: int
+    is_purged: bool
+    was_sent: bool
+    """Whether the destination has a delivery of the event that is not cancelled, or had one that was purged."""
+
+
+def backfill(tx: Tx, filters: DeliveryFilter, tenant: str, destination: str) -> Iterator[FoundEvent]:
+    """Yield a tenant's events that match the filters for type, key and time, newest first."""
+    e, d = event.c, delivery.c
+    disposition = sa.select(state.c.disposition).where(state.c.seq == d.seq).correlate(delivery).scalar_subquery()
+    sent = sa.select(sa.func.count()).where(
+        d.event_seq == e.event_seq,
+        unindexed(tx, d.destination) == destination,
+        disposition != int(Disposition.CANCELLED),
+    )
+    columns = (e.event_seq, e.event_id, e.event_type, e.accepted_at, e.purged_at)
+    matching = sa.select(*columns, sent.correlate(event).scalar_subquery()).where(
+        e.tenant == tenant,
+        sa.func.substr(e.event_key, 1, len(_CORRECTION)) != _CORRECTION,
+        *equal(e, filters, ("event_key",)),
+        *of_types(tx, e.event_type, filters),
+        *between(e.accepted_at, filters.since, filters.until),
+    )
+    matching = matching.order_by(e.event_seq.desc()).limit(_PAGE)
+    low, high = keys_between(tx, e.event_seq, e.accepted_at, filters.since, filters.until)
+    while rows := tx.rows(*compiled(tx, matching.where(*between(e.event_seq, low, HIGHEST if high is None else high)))):
+        ids = [webhook_delivery_id(tenant, bytes(row[1]), destination) for row in rows]
+        known = sa.select(identity.c.delivery_id, identity.c.purged_at).where(identity.c.delivery_id.in_(ids))
+        purged = {bytes(raw) for raw, purged_at in tx.rows(*compiled(tx, known)) if purged_at is not None}
+        for delivery_id, (_, raw, event_type, accepted_at, purged_at, count) in zip(ids, rows, strict=True):
+            was_sent = count > 0 or delivery_id in purged
+            yield FoundEvent(to_text("evt", bytes(raw)), event_type, accepted_at, purged_at is not None, was_sent)
+        high = rows[-1][0]

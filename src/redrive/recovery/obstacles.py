@@ -1,0 +1,176 @@
+"""Finding the blocked destinations of a running replay, so that the others can proceed."""
+
+from __future__ import annotations
+
+import json
+from collections import deque
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from redrive.domain.gates import Breaker, Gate, GateKind
+from redrive.domain.ports import LIVE_US
+from redrive.domain.release import AHEAD_S
+from redrive.ledger.limits import gates
+from redrive.ledger.limits.gate_names import Names
+from redrive.ledger.limits.gates import GateView
+from redrive.ledger.records import Record
+from redrive.ledger.statements import sql
+from redrive.ledger.stats.load import WORKERS
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.times import utc
+from redrive.ledger.tx import Tx
+
+_PAGE: Final = 200
+_PAGES: Final = 25
+"""Maximum pages of blocked items that one transaction passes over."""
+
+
+@dataclass(frozen=True, slots=True)
+class Obstacle(Record):
+    """A reason that some of a running replay's deliveries cannot be sent now."""
+
+    code: str
+    """``no_worker``, ``disabled``, ``paused``, ``blocked``, ``breaker_open`` or ``limited``."""
+    text: str
+
+
+class Waiting(NamedTuple):
+    """A replay's queued deliveries with the same handler, destination and tenant: a row of ``redrive_waiting``."""
+
+    handler: str
+    destination: str
+    tenant: str
+    envelope_version: int
+    total: int
+    unstarted: int
+    recent: int
+    """Number queued since the replay last started or resumed."""
+    disabled: int
+
+
+class Blocked(NamedTuple):
+    """Queued deliveries, and the scope that blocks them."""
+
+    waiting: Waiting
+    gate: Gate
+    code: str
+    state: str
+    """Describes the scope, as in ``is paused``."""
+
+
+class Candidate(NamedTuple):
+    """An item that has not been released: a row of ``redrive_next`` or ``resend_next``."""
+
+    number: int
+    seq: int
+    in_doubt: int
+    handler: str
+    destination: str
+    tenant: str
+    event: str = ""
+    original: str | None = None
+
+
+def waiting(tx: Tx, view: RedriveView) -> list[Waiting]:
+    """Count a replay's queued deliveries, except those that an operator holds."""
+    return [Waiting._make(row) for row in tx.rows(sql("redrive_waiting"), (view.number, view.decided_at or 0))]
+
+
+def blocked(tx: Tx, now: int, view: RedriveView) -> Iterator[Blocked]:
+    """Yield each group of queued deliveries that cannot start, with the widest scope that blocks it."""
+    groups = waiting(tx, view)
+    limits = {one.gate: one for one in gates.every(tx, now)} if groups else {}
+    has_credentials = any(gate.kind is GateKind.CREDENTIAL for gate in limits)
+    for group in groups:
+        own = Gate(GateKind.DESTINATION, group.destination)
+        found = [(gate, limits.get(gate)) for gate in (Gate(GateKind.ALL), *_scopes(group))]
+        if has_credentials and (credential := gates.credential_of(tx, group.handler, group.destination)):
+            found.append((own, limits.get(Gate(GateKind.CREDENTIAL, credential))))
+        has_backlog = group.unstarted >= view.pace.per_second * AHEAD_S / 2 / len(groups)
+        causes = (Blocked(group, gate, *why) for gate, limit in found if limit and (why := _cause(limit, has_backlog)))
+        if cause := next(causes, Blocked(group, own, "disabled", "is disabled") if group.disabled else None):
+            yield cause
+
+
+def _scopes(work: Waiting | Candidate) -> tuple[Gate, ...]:
+    return (
+        Gate(GateKind.HANDLER, work.handler),
+        Gate(GateKind.TENANT, work.tenant),
+        Gate(GateKind.DESTINATION, work.destination),
+    )
+
+
+def _cause(limit: GateView, has_backlog: bool) -> tuple[str, str] | None:
+    """Return the code and description of a scope's restriction. A limit counts only once a backlog has formed."""
+    if limit.paused:
+        return "paused", "is paused"
+    if limit.blocked_until_at is not None:
+        return "blocked", f"is rate limiting us until {utc(limit.blocked_until_at)}"
+    if limit.breaker != Breaker.CLOSED.label:
+        return "breaker_open", "has an open circuit breaker"
+    if has_backlog and (limit.full or limit.next_token_at is not None):
+        return "limited", f"is at its {'concurrency' if limit.full else 'rate'} limit"
+    return None
+
+
+def describe(tx: Tx, now: int, view: RedriveView) -> list[Obstacle]:
+    """Return everything that keeps a running replay from proceeding at its rate."""
+    fleet = tx.rows(sql("figures_fleet"), (now - LIVE_US, WORKERS))
+    served = {tuple(route) for routes, _ in fleet for route in json.loads(routes)}
+    texts = ["no worker is running to send this replay; start one: redrive worker"]
+    if fleet:
+        texts = [
+            f"no running worker supports handler {one.handler}; start one: redrive worker --app MODULE:APP"
+            for one in waiting(tx, view)
+            if (one.handler, one.envelope_version) not in served
+        ]
+    found, names = [Obstacle("no_worker", text) for text in texts], Names(tx)
+    # Naming a destination's tenant would reveal to a restricted user that another tenant uses the same name.
+    qualify = len(view.shown.get("tenants", ())) > 1
+    for one in blocked(tx, now, view):
+        scope = names.gate(one.gate)
+        scope = scope if qualify else scope.removesuffix(f" of tenant {one.waiting.tenant}")
+        found.append(Obstacle(one.code, f"{scope} {one.state}"))
+    return list(dict.fromkeys(found))
+
+
+class Batch(NamedTuple):
+    """The items to release next."""
+
+    items: Sequence[Candidate]
+    reached: int
+    """The replay's new cursor, which never passes a blocked item."""
+    is_last: bool
+    """Whether every other unreleased item is blocked."""
+
+
+class Scanner:
+    """Finds unblocked items. It remembers how far the blocked ones extend, so that steps do not reread them."""
+
+    def __init__(self) -> None:
+        self._passed: deque[tuple[object, frozenset[Gate], int]] = deque(maxlen=256)
+        """(run, scopes, number): up to that number, the run's unreleased items all belong to those scopes."""
+
+    def next(self, tx: Tx, view: RedriveView, reached: int, avoid: frozenset[Gate], limit: int) -> Batch:
+        """Return up to ``limit`` unreleased items after ``reached`` that belong to none of the scopes in ``avoid``."""
+        statement = sql("resend_next" if view.is_resend else "redrive_next")
+
+        def page(after: int, size: int) -> list[Candidate]:
+            return [Candidate(*row) for row in tx.rows(statement, (view.number, after, size))]
+
+        if not avoid:
+            items = page(reached, limit)
+            return Batch(items, items[-1].number, len(items) < limit)
+        run = (view.id, view.decided_at)  # a halt returns items to the plan
+        known = [number for other, scopes, number in self._passed.copy() if other == run and scopes <= avoid]
+        after, items, is_last = max([reached, *known]), [], False
+        for _ in range(_PAGES):
+            rows = page(after, _PAGE)
+            items += [item for item in rows if avoid.isdisjoint(_scopes(item))]
+            after, is_last = rows[-1].number if rows else after, len(rows) < _PAGE
+            if is_last or len(items) >= limit:
+                break
+        # Stop before the items found, because this transaction may still roll back.
+        self._passed.append((run, avoid, items[0].number - 1 if items else after))
+        return Batch(items[:limit], reached, is_last and len(items) <= limit)

@@ -1,0 +1,294 @@
+"""Resends: selecting delivered or missed events, and creating their deliveries.
+
+A resend is a replay whose items are events instead of dead letters. It shares the plan, approval and pacing code.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from typing import Any, Final, NamedTuple
+
+from redrive.domain.actor import Actor, sees, tenants_of
+from redrive.domain.delivery import Disposition
+from redrive.domain.event_filter import filter_matches
+from redrive.domain.handlers import WEBHOOK
+from redrive.domain.recovery import LeftOut
+from redrive.errors import InvalidInput, NotFound
+from redrive.ledger.limits import pauses
+from redrive.ledger.queries import timeline
+from redrive.ledger.queries.criteria import DeliveryFilter, refuse_empty
+from redrive.ledger.records import DeliveryView
+from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables import resends
+from redrive.ledger.tables.destinations import DestinationRow
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tables.resends import Copy, StoredEvent
+from redrive.ledger.tx import Tx
+from redrive.recovery.obstacles import Candidate
+from redrive.recovery.preview import LISTED, MOST, Group, Survey, check_tenant, digest_of
+
+FILTERS: Final = ("tenant", "destination", "event_type", "event_id", "since", "until")
+_PAGE: Final = 1000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Resend:
+    """A selection of events to send as new deliveries. Pass it to ``app.plans`` in place of a ``Selection``.
+
+    Attributes:
+        deliveries: IDs of delivered webhooks, instead of filters.
+        tenant: Tenant that owns the events.
+        destination: Destination name or ID.
+        event_type: Event type, such as ``order.paid``.
+        event_id: The event ID that the publisher supplied.
+        since: Earliest time of acceptance, in microseconds UTC.
+        until: Exclusive upper bound on the time of acceptance.
+        backfill: Select the events that ``destination`` has not received, instead of the delivered ones.
+
+    Raises:
+        InvalidInput: There are both IDs and filters or neither, a value is empty, or a backfill has no destination.
+    """
+
+    deliveries: tuple[str, ...] = ()
+    tenant: str | None = None
+    destination: str | None = None
+    event_type: str | None = None
+    event_id: str | None = None
+    since: int | None = None
+    until: int | None = None
+    backfill: bool = False
+
+    def __post_init__(self) -> None:
+        refuse_empty(asdict(self))
+        if self.backfill and self.destination is None:
+            raise InvalidInput("a backfill requires a destination", param="destination")
+        if bool(self.deliveries) is any(getattr(self, name) is not None for name in FILTERS):
+            raise InvalidInput(
+                "select the events to resend with either delivery IDs or filters, but not both",
+                hint="for example: redrive resend --destination orders --since 3h",
+            )
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the stored form, omitting unset fields. Delivery IDs become a count, since the plan lists them."""
+        stored = {**asdict(self), "deliveries": len(self.deliveries) or None, "resend": True}
+        return {name: value for name, value in stored.items() if value is not None}
+
+
+@dataclass(frozen=True, slots=True)
+class ResendSurvey(Survey):
+    """A preview of a resend. Each group's category is an event type, and times are times of acceptance."""
+
+    copies: tuple[Copy, ...] = ()
+    """The deliveries to create, oldest first."""
+
+    @property
+    def selected(self) -> int:
+        """Number of deliveries that would be created."""
+        return len(self.copies)
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return a JSON-serializable summary, without ``copies``."""
+        shown = Survey.as_dict(replace(self, copies=()))
+        del shown["copies"]
+        return {**shown, "selected": self.selected}
+
+
+class _Match(NamedTuple):
+    """An event or delivery that matches a selection."""
+
+    copy: Copy
+    tenant: str
+    event_type: str
+    accepted_at: int
+    excluded: LeftOut | None
+
+
+class _Targets:
+    """A cache of destinations and their subscriptions, valid for one transaction."""
+
+    def __init__(self, tx: Tx) -> None:
+        self._tx = tx
+        self.rows: dict[str, DestinationRow] = {}
+        self._filters: dict[str, list[str]] = {}
+
+    def refuses(self, destination: str, event_type: str) -> LeftOut | None:
+        """Load a destination into :attr:`rows`, and return the reason that it must not get an event, if any."""
+        if destination not in self.rows:
+            row = registry.find(self._tx, destination)
+            if row is None or row.removed:
+                return LeftOut.DESTINATION_REMOVED
+            self.rows[destination] = row
+            self._filters[destination] = registry.filters_of(self._tx, destination) or ["*"]
+        is_subscribed = any(filter_matches(text, event_type) for text in self._filters[destination])
+        return None if is_subscribed else LeftOut.UNSUBSCRIBED
+
+    def check(self, copy: Copy) -> StoredEvent | LeftOut:
+        """Return a planned item's event, or the reason to skip the item."""
+        event = resends.find_event(self._tx, copy)
+        if event is None:
+            return LeftOut.PAYLOAD_DELETED
+        if copy.original is None and event.has_delivery:
+            return LeftOut.ALREADY_SENT
+        return self.refuses(copy.destination, event.event_type) or event
+
+
+def digest(copies: Iterable[Copy]) -> str:
+    """Hash a resend's events and destinations, given oldest first."""
+    return digest_of((f"{copy.event}>{copy.destination}", 0, False) for copy in copies)
+
+
+def survey(
+    tx: Tx, now: int, selection: Resend, actor: str, besides: int = 0, *, unpaused: bool = False
+) -> ResendSurvey:
+    """Preview a resend. The items of the resend numbered ``besides`` stay eligible, and ``unpaused`` ignores pauses."""
+    targets, board = _Targets(tx), pauses.Board() if unpaused else pauses.board(tx, now)
+    elsewhere = set(map(tuple, tx.rows(sql("resend_planned"), (now, besides))))
+
+    def exclusion(match: _Match) -> LeftOut | None:
+        destination = match.copy.destination
+        if why := match.excluded or targets.refuses(destination, match.event_type):
+            return why
+        if (match.copy.event, destination) in elsewhere:
+            return LeftOut.ELSEWHERE
+        if not targets.rows[destination].enabled:
+            return LeftOut.DESTINATION_DISABLED
+        return LeftOut.PAUSED if board.over(WEBHOOK, destination, match.tenant) else None
+
+    # Keyed by event and destination, so that an event that was resent before is still sent only once.
+    eligible: dict[tuple[str, str], _Match] = {}
+    excluded, reasons, tenants = Counter[tuple[str, str]](), Counter[str](), set[str]()
+    for match in _matches(tx, selection, actor):
+        tenants.add(match.tenant)
+        if why := exclusion(match):
+            reasons[why.value] += 1
+            excluded[match.copy.destination, match.event_type] += 1
+            continue
+        eligible[match.copy.event, match.copy.destination] = match
+        if len(eligible) > MOST:
+            raise InvalidInput(
+                f"the selection has more than {MOST:,} events, the maximum for one plan",
+                param="selection",
+                hint="narrow the selection, for example with --since",
+            )
+    ordered = sorted(eligible.values(), key=lambda match: -match.accepted_at)[::-1]
+    included = Counter((match.copy.destination, match.event_type) for match in ordered)
+    copies, matched = tuple(match.copy for match in ordered), included + excluded
+    return ResendSurvey(
+        groups=tuple(Group(*key, count, excluded[key], included[key], 0) for key, count in matched.most_common()),
+        left_out=dict(reasons.most_common()),
+        tenants=tuple(sorted(tenants))[:LISTED],
+        oldest_at=ordered[0].accepted_at if ordered else None,
+        newest_at=ordered[-1].accepted_at if ordered else None,
+        sample=(),
+        digest=digest(copies),
+        evidence=(),
+        causes=(),
+        destinations=tuple(sorted({targets.rows[destination].name for destination, _ in included})),
+        event_types=tuple(sorted({event_type for _, event_type in matched}))[:LISTED],
+        copies=copies,
+    )
+
+
+def _matches(tx: Tx, selection: Resend, actor: str) -> Iterator[_Match]:
+    """Yield the selected deliveries, or the selected events of a backfill."""
+    from redrive.ledger.queries import events, search  # importing SQLAlchemy doubles CLI startup time
+
+    if selection.deliveries:
+        for delivery_id in dict.fromkeys(selection.deliveries):
+            view = timeline.show(tx, timeline.find(tx, delivery_id))
+            if not sees(actor, view.tenant, view.event_type):
+                raise timeline.missing(delivery_id)
+            yield _of_delivery(view)
+        return
+    target = None if selection.destination is None else _destination(tx, selection, actor)
+    types = actor.event_types if isinstance(actor, Actor) else None
+    filters = DeliveryFilter(
+        tenant=selection.tenant if target is None else target.tenant,
+        destination=None if target is None else target.destination_id,
+        handler=WEBHOOK,
+        dispositions=(Disposition.DELIVERED, Disposition.NO_OP),
+        event_type=selection.event_type,
+        event_types=None if types is None else sorted(types),
+        event_key=selection.event_id,
+        since=selection.since,
+        until=selection.until,
+    )
+    if selection.backfill and target is not None:
+        for event in events.backfill(tx, filters, target.tenant, target.destination_id):
+            why = LeftOut.ALREADY_SENT if event.was_sent else LeftOut.PAYLOAD_DELETED if event.is_purged else None
+            copy = Copy(event.id, target.destination_id, None)
+            yield _Match(copy, target.tenant, event.event_type, event.accepted_at, why)
+        return
+    after = None
+    while True:
+        page = search.search_deliveries(tx, filters, after, _PAGE)
+        for view in page.items:
+            check_tenant(actor, view)
+            yield _of_delivery(view)
+        if (after := page.next) is None:
+            return
+
+
+def _of_delivery(view: DeliveryView) -> _Match:
+    if view.event_id is None or view.event_type is None:
+        raise InvalidInput(
+            f"{view.id} is a job, and only webhooks can be resent",
+            param="deliveries",
+            hint="enqueue the job again with a new key",
+        )
+    why = None if view.disposition in (Disposition.DELIVERED.label, Disposition.NO_OP.label) else LeftOut.NOT_DELIVERED
+    return _Match(
+        Copy(view.event_id, view.destination, view.id), view.tenant, view.event_type, view.first_queued_at, why
+    )
+
+
+def _destination(tx: Tx, selection: Resend, actor: str) -> DestinationRow:
+    """Resolve the selection's destination among those that the actor may access."""
+    name, own = selection.destination, tenants_of(actor)
+    rows = (row for row in registry.listed(tx, selection.tenant) if own is None or row.tenant in own)
+    found = [row for row in rows if name in (row.destination_id, row.name)]
+    if not found:
+        raise NotFound(f"there is no destination {name!r}", param="destination", hint="see: redrive destination list")
+    if len(found) > 1:
+        raise InvalidInput(
+            f"several tenants have a destination {name!r}", param="tenant", hint="add a tenant, or use the dst_ ID"
+        )
+    return found[0]
+
+
+def freeze(tx: Tx, now: int, *, number: int, copies: Sequence[Copy], after: int) -> None:
+    """Store a batch of a plan's items, following the first ``after`` items."""
+    items = [(position, *copy) for position, copy in enumerate(copies, after + 1)]
+    tx.run(sql("resend_items_insert"), (number, json.dumps(items)))
+
+
+def changes(tx: Tx, now: int, view: RedriveView, actor: str) -> tuple[Mapping[str, int], Mapping[str, int], int]:
+    """Compare a plan with the ledger, and return the fields of :class:`~redrive.recovery.plans.Difference`."""
+    targets, planned = _Targets(tx), dict(resends.planned(tx, view))
+    checked = (targets.check(copy) for copy, state in planned.items() if state == "to_go")
+    gone = dict(Counter(result.value for result in checked if isinstance(result, LeftOut)))
+    if "deliveries" in view.selection:
+        return gone, {}, 0
+    selection = Resend(**{name: value for name, value in view.selection.items() if name != "resend"})
+    current = survey(tx, now, selection, actor, view.number)
+    return gone, current.left_out, sum(copy not in planned for copy in current.copies)
+
+
+def release(tx: Tx, now: int, view: RedriveView, items: Sequence[Candidate]) -> int:
+    """Create a delivery for each item that is still eligible, and return the count."""
+    resends.lock_events(tx, (item.event for item in items))
+    targets, created = _Targets(tx), 0
+    at = max(now, view.decided_at or 0)  # this transaction may be older than the resume that it waited for
+    for item in items:
+        result = targets.check(Copy(item.event, item.destination, item.original))
+        if isinstance(result, LeftOut):
+            tx.post(sql("resend_item_set"), (view.number, item.number, "skipped", result.value, at, 0))
+            continue
+        seq = resends.insert(tx, now, view, result, targets.rows[item.destination], item.original)
+        tx.post(sql("resend_item_set"), (view.number, item.number, "under_way", None, at, seq))
+        created += 1
+    return created

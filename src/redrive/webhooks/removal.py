@@ -1,0 +1,106 @@
+"""Removing a destination. Its row stays, so that its history remains readable."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import threading
+from dataclasses import dataclass
+from typing import Final
+
+from redrive.domain.delivery import Disposition
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.units import DAY
+from redrive.errors import NotFound
+from redrive.ledger.base import Ledger
+from redrive.ledger.limits import destination_state, pauses
+from redrive.ledger.records import Record
+from redrive.ledger.statements import sql, steady
+from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.destinations import DestinationRow
+from redrive.ledger.tx import Tx
+
+_BATCH: Final = 1000
+"""Number of deliveries cancelled per transaction."""
+
+
+@dataclass(frozen=True, slots=True)
+class Removal(Record):
+    """The deliveries that are affected by removing a destination."""
+
+    destination_id: str
+    waiting: int
+    """Waiting deliveries, including held ones. They are cancelled."""
+    running: int
+    """Deliveries with a request in flight. They are cancelled unless the request succeeds."""
+    dead_letters: int
+    """Open dead letters. They stay open until discarded, but cannot be replayed."""
+
+
+def preview(tx: Tx, destination_id: str) -> Removal:
+    """Count a destination's unfinished deliveries and open dead letters."""
+    steady(tx)
+    return Removal(destination_id, *tx.rows(sql("removal_counts"), (destination_id,))[0])
+
+
+def mark(tx: Tx, now: int, row: DestinationRow, actor: str, reason: str) -> None:
+    """Stop fan-out to a locked destination, and free its name."""
+    name = registry.remove(tx, now, row, reason)
+    destination_state.close_breaker(tx, now, row.destination_id)
+    before, after = (json.dumps({"name": one}) for one in (row.name, name))
+    append_audit(tx, now, actor, "destination.remove", row.destination_id, reason, before, after)
+
+
+def cancel_pending(
+    ledger: Ledger, destination_id: str, actor: str, reason: str, stop: threading.Event | None = None
+) -> tuple[int, int]:
+    """Cancel a removed destination's deliveries in batches, then end its pause. Return (waiting, running) counts."""
+    after = waiting = running = 0
+    cause = (None, str(actor), f"destination removed: {reason}")
+
+    def find(tx: Tx) -> list[int]:
+        steady(tx, sort=False)
+        return [row[0] for row in tx.rows(sql("removal_pending"), (destination_id, after, _BATCH))]
+
+    def cancel(tx: Tx, now: int) -> tuple[int, int]:
+        cancelled = requested = 0
+        for seq in seqs:
+            for disposition, generation, fence in tx.rows(sql("standing"), (seq,)):
+                if disposition == Disposition.WAITING:
+                    tx.post(sql("cancel_waiting"), (seq,))
+                    tx.post(sql("transition_insert"), (seq, now, "cancelled", generation, fence, *cause))
+                    cancelled += 1
+                elif tx.run(sql("cancel_request"), (seq,)):
+                    tx.post(sql("transition_insert"), (seq, now, "cancel_requested", generation, fence, *cause))
+                    requested += 1
+        return cancelled, requested
+
+    while seqs := ledger.read_sync(find):
+        cancelled, requested = ledger.transact_sync(cancel, "operator")
+        after, waiting, running = seqs[-1], waiting + cancelled, running + requested
+        if stop is not None and stop.is_set():
+            return waiting, running
+    gate = Gate(GateKind.DESTINATION, destination_id)
+    with contextlib.suppress(NotFound):
+        ledger.transact_sync(lambda tx, now: pauses.resume(tx, now, gate, actor=actor, reason=reason), "operator")
+    return waiting, running
+
+
+def finish(ledger: Ledger, actor: str, stop: threading.Event | None) -> int:
+    """Cancel the deliveries left by an interrupted removal or a concurrent publish, and return the count."""
+    recently = ledger.estimate() - DAY
+
+    def unfinished(tx: Tx) -> list[DestinationRow]:
+        # Workers hold such deliveries instead of sending them, so older removals need no scan of their history.
+        removed = [row for row in registry.listed(tx, None) if row.removed]
+        held = registry.held_destinations(tx) if removed else set()
+        return [
+            row
+            for row in removed
+            if row.destination_id in held
+            or (row.updated_at > recently and registry.has_waiting(tx, row.destination_id))
+        ]
+
+    rows = ledger.read_sync(unfinished)
+    return sum(cancel_pending(ledger, row.destination_id, actor, row.disabled_why or "", stop)[0] for row in rows)
