@@ -39,7 +39,7 @@ _idle: dict[int, list[str]] = {}
 """Ledgers that no test uses, by their server's port: making one takes longer than most tests."""
 FILLED = (
     "identity, event, delivery, delivery_state, generation, attempt, dead_letter, transition, repeat, repeat_count, "
-    "rejection, receiver_duplicate, destination, subscription, handler, worker, audit, gate"
+    "rejection, receiver_duplicate, destination, subscription, handler, worker, audit, gate, pending_key"
 )
 CLEAN = (
     "DROP SCHEMA IF EXISTS trap CASCADE",

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from redrive.client.http import Http
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.key_json import write_key
+from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 from redrive.domain.values import duration_us
 from redrive.producer.job_spec import JobSpec
@@ -114,6 +115,9 @@ class Client:
         priority: int = 2,
         policy: Policy | None = None,
         allow_unknown: bool = False,
+        if_pending: IfPending | None = None,
+        debounce: float | timedelta | str | None = None,
+        max_wait: float | timedelta | str | None = None,
     ) -> Job:
         """Enqueue a job. The request is retried if the response is lost.
 
@@ -129,18 +133,36 @@ class Client:
             priority: Priority among the handler's jobs, from 0 (highest) to 3.
             policy: Retry policy. Defaults to the handler's.
             allow_unknown: Accept a handler that the server does not define. Requires ``policy``.
+            if_pending: Deduplicate only against a job with this key that is waiting to run. ``keep`` leaves that job
+                unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
+            debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
+            max_wait: Longest time that ``debounce`` postpones a job. Defaults to ten times ``debounce``.
 
         Raises:
             Conflict: The key was already used with a different payload.
         """
-        spec = JobSpec(handler, payload, key, tenant, scope, destination, delay, at, priority, policy)
+        spec = JobSpec(
+            handler,
+            payload,
+            key,
+            tenant,
+            scope,
+            destination,
+            delay,
+            at,
+            priority,
+            policy,
+            if_pending,
+            debounce,
+            max_wait,
+        )
         return self.enqueue_many([spec], allow_unknown=allow_unknown)[0]
 
     def enqueue_many(self, specs: Iterable[JobSpec], *, allow_unknown: bool = False) -> list[Job]:
         """Enqueue up to 500 jobs atomically. For ``allow_unknown``, see :meth:`enqueue`."""
         body = {"jobs": [_job(one) for one in specs], "allow_unknown": allow_unknown}
         made = self._http.post("/jobs", body, repeat=True)
-        return [Job(one["delivery"], one["created"]) for one in made["items"]]
+        return [Job(one["delivery"], one["created"], one.get("state"), one.get("replaced")) for one in made["items"]]
 
     # Operator interfaces
 
@@ -253,7 +275,10 @@ def _job(one: JobSpec) -> dict[str, Any]:
     if one.policy is not None:
         policy = json.loads(one.policy.spec())
         policy |= {name: f"{policy[name]}us" for name in _TIMES}
-    when = {"delay": None if one.delay is None else f"{duration_us(one.delay, 'delay')}us", "at": _instant(one.at)}
+    when = {"at": _instant(one.at), "if_pending": one.if_pending}
+    for name in ("delay", "debounce", "max_wait"):
+        if (duration := getattr(one, name)) is not None:
+            when[name] = f"{duration_us(duration, name)}us"
     rest = {"handler": one.handler, "key": _key(one.key), "destination": one.destination, "priority": one.priority}
     return _without_none({**rest, **_ownership(one), **when, "policy": policy}) | {"payload": one.payload}
 

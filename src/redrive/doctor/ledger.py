@@ -12,10 +12,11 @@ from redrive.doctor.diagnosis import Diagnosis, Suspect, examine
 from redrive.doctor.duplicates import Accepted, doubled
 from redrive.doctor.entry import Entry, Step
 from redrive.doctor.history import Delivery
+from redrive.doctor.loops import Link, loops
 from redrive.doctor.rules import Finding, Rule, clock
 from redrive.domain.envelope import payload_hash
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.handlers import SWEEPS, has_registered_destinations
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import SUCCESS, Flag
 from redrive.domain.ports import LIVE_US
@@ -49,10 +50,13 @@ def examine_ledger(ledger: Ledger) -> Diagnosis:
         rows = tx.rows(sql("doctor_deliveries"), (NEWEST,))
         if not rows:
             return Diagnosis(0, now, now, 0, 0, tuple(_stuck(tx, now)), ())
+        origins = tx.rows(sql("doctor_origins"), (rows[-1][0],))
+        looping = _looping(rows, {seq: bytes(parent) for seq, parent, _ in origins if parent})
+        reusable = {seq for seq, _, if_pending in origins if if_pending}  # their keys and payloads are meant to recur
         targets: dict[str, Target] = {}
-        diagnosis = examine(list(_entries(tx, rows, targets)))
+        diagnosis = examine(list(_entries(tx, rows, targets, reusable)))
         suspects = [advised(suspect, targets[suspect.delivery.destination]) for suspect in diagnosis.suspects]
-        found = (*_unserved(tx, now), *_stuck(tx, now), *_doubled(tx, rows), *suspects)
+        found = (*_unserved(tx, now), *_stuck(tx, now), *looping, *_doubled(tx, rows, reusable), *suspects)
         return replace(diagnosis, suspects=found, notes=())
 
     return ledger.read_sync(query)
@@ -74,7 +78,7 @@ def _payload(digest: bytes) -> str:
     return "" if bytes(digest) in _EMPTY else bytes(digest).hex()
 
 
-def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, Target]) -> Iterator[Entry]:
+def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, Target], reusable: set[int]) -> Iterator[Entry]:
     """Yield log entries for the rows, and add each destination to ``targets`` under its label."""
     names = Names(tx)
     first = rows[-1][0]
@@ -89,6 +93,8 @@ def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, Target]) -> Iterato
             targets[label] = _target(names, handler, destination)
         job = to_text("dlv", bytes(raw))
         about[seq] = {"job": job, "event": key, "destination": label, "payload": _payload(payload)}
+        if seq in reusable:
+            about[seq] |= {"event": job, "payload": ""}
         generations[seq, 0] = most, deadline, at
     for (seq, generation), (most, _, at) in generations.items():
         again = {"replay_of": about[seq]["job"]} if generation else {}
@@ -107,12 +113,24 @@ def _entries(tx: Tx, rows: Sequence[Row], targets: dict[str, Target]) -> Iterato
         yield Entry(at, step=step, attempt=number, max_attempts=most, error=error, **about[seq], **late)
 
 
-def _doubled(tx: Tx, rows: Sequence[Row]) -> Iterator[Suspect]:
+def _looping(rows: Sequence[Row], parents: dict[int, bytes]) -> Iterator[Suspect]:
+    """Find handlers that keep enqueuing their own jobs."""
+    links = [
+        Link(bytes(job), parents.get(seq), handler, bytes(payload))
+        for seq, job, handler, _, _, _, payload, *_ in rows
+        if handler not in SWEEPS
+    ]
+    for handler, count, finding in loops(links):
+        yield Suspect((finding,), Delivery("", f"handler {handler}", ()), count, 0, of_destination=True)
+
+
+def _doubled(tx: Tx, rows: Sequence[Row], reusable: set[int]) -> Iterator[Suspect]:
     """Find work that two producers or two schedules both enqueue."""
     names = Names(tx)
     accepted = [
         Accepted(seq, at, _label(names, handler, tenant, destination), key, _payload(payload))
         for seq, _, handler, tenant, destination, key, payload, _, _, at in rows
+        if seq not in reusable
     ]
     repeats: dict[int, tuple[int, str]] = {}
     for seq, at, producer in tx.rows(sql("doctor_repeats"), (rows[-1][0], _ATTEMPTS)):

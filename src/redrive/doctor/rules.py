@@ -41,6 +41,7 @@ class Rule(enum.StrEnum):
     NO_WORKER = "no_worker"
     STUCK_PLAN = "stuck_plan"
     NO_LIMIT = "no_limit"
+    ENQUEUE_LOOP = "enqueue_loop"
 
 
 ADVICE: Final = {
@@ -55,6 +56,7 @@ ADVICE: Final = {
     Rule.NO_WORKER: "start a worker that has this handler, or cancel its pending deliveries",
     Rule.STUCK_PLAN: "inspect the plan with redrive plan show, then approve, resume, end or recreate it",
     Rule.NO_LIMIT: "limit the attempts, for example with max_retries in Celery or maxReceiveCount in SQS",
+    Rule.ENQUEUE_LOOP: "raise Retry instead of enqueuing the job again, so that the attempt limit applies",
 }
 """Default advice for each rule."""
 

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.gates import Gate
 from redrive.domain.outcome import SUCCESS, Outcome
+from redrive.domain.pending import Merge
 from redrive.domain.policy import Policy
 
 REPEATS_LISTED: Final = 8
@@ -142,6 +143,11 @@ class NewDelivery(NamedTuple):
     hold: Hold = Hold.NONE
     key_text: str = ""
     """The idempotency key for display. Deduplication uses ``delivery_id``."""
+    parent: bytes | None = None
+    """The ID of the job whose handler enqueued this one."""
+    merge: Merge | None = None
+    budget: tuple[int, int] | None = None
+    """The attempts and deadline inherited from a replaced job, which override those of the policy."""
 
 
 class NewEvent(NamedTuple):
@@ -197,6 +203,23 @@ class Enqueued(NamedTuple):
     delivery_id: bytes
     decided: Decided
     refusal: Refusal | None = None
+
+
+class Matched(Enqueued):
+    """The result for a job whose key matched an earlier job. It compares and unpacks as a plain ``Enqueued``."""
+
+    existing: Disposition | None = None
+    """For a duplicate job, the existing job's state, unless retention has deleted it."""
+    replaced: bytes | None = None
+    """The ID of the pending job that this one replaced."""
+
+    @classmethod
+    def of(cls, result: Enqueued, *, state: int | None = None, replaced: bytes | None = None) -> Matched:
+        """Add the earlier job's stored state or ID to ``result``."""
+        matched = cls(*result)
+        matched.existing = None if state is None else Disposition(state)
+        matched.replaced = replaced
+        return matched
 
 
 class Published(NamedTuple):

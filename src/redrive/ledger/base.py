@@ -36,6 +36,14 @@ class Accept(Order[list[Enqueued]]):
 
 
 @dataclass(frozen=True, slots=True)
+class MergingAccept(Accept):
+    """A request in which at least one job may be merged into a pending job.
+
+    A conflict or a full queue raises an exception instead of being reported in the results.
+    """
+
+
+@dataclass(frozen=True, slots=True)
 class Publish(Order[list[Published]]):
     """A request to publish events, with one result per event.
 

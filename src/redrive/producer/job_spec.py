@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import lru_cache
-from typing import Any
+from typing import Any, Final, get_args
 
 from redrive.domain import identity
 from redrive.domain.delivery import NewDelivery
@@ -15,12 +15,16 @@ from redrive.domain.envelope import CURRENT, payload_hash
 from redrive.domain.handlers import SWEEP, WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.payload import canonical_json
+from redrive.domain.pending import IfPending, Merge, Mode
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.schedule import Schedule, instant
 from redrive.domain.units import TEN_YEARS
 from redrive.domain.values import check_label, check_slug, duration_us, utc_us
 from redrive.errors import InvalidInput, PayloadTooLarge, UnknownHandler
 from redrive.worker.jobs import JobHandler
+
+_DEBOUNCE_PERIODS: Final = 10
+"""The default ``max_wait``, as a multiple of ``debounce``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +42,10 @@ class JobSpec:
         at: Timezone-aware due time, up to ten years ahead. Cannot be combined with ``delay``.
         priority: 0 (highest) to 3, among jobs of the same handler. Handlers are served round robin.
         policy: Retry policy. Defaults to the handler's; required if the handler is not registered here.
+        if_pending: Deduplicate only against a job with this key that is waiting to run. ``keep`` leaves that job
+            unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
+        debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
+        max_wait: Longest time that ``debounce`` postpones a job. Defaults to ten times ``debounce``.
     """
 
     handler: str
@@ -50,6 +58,9 @@ class JobSpec:
     at: datetime | None = None
     priority: int = 2
     policy: Policy | None = None
+    if_pending: IfPending | None = None
+    debounce: float | timedelta | str | None = None
+    max_wait: float | timedelta | str | None = None
 
 
 def prepare(
@@ -96,7 +107,31 @@ def prepare(
         available_at=None if spec.at is None else _at(spec.at, clock),
         key_text=identity.key_text(key),
     )
+    if spec.if_pending is not None or spec.debounce is not None or spec.max_wait is not None:
+        delivery = _mergeable(spec, delivery)
     return delivery if known is None or known.admit is None else known.admit(delivery)
+
+
+def _mergeable(spec: JobSpec, delivery: NewDelivery) -> NewDelivery:
+    """Apply ``if_pending`` or ``debounce``. The key then names a series of jobs, each of which has a random ID."""
+    if spec.key is UNIQUE:
+        raise InvalidInput("if_pending and debounce require a key", param="key", hint="pass a key such as a user ID")
+    delay = delivery.delay_us
+    if spec.debounce is not None:
+        if any(option is not None for option in (spec.if_pending, spec.delay, spec.at)):
+            raise InvalidInput("debounce cannot be combined with if_pending, delay or at", param="debounce")
+        delay = duration_us(spec.debounce, "debounce")
+        max_wait = _DEBOUNCE_PERIODS * delay if spec.max_wait is None else duration_us(spec.max_wait, "max_wait")
+        if max_wait < delay:
+            raise InvalidInput("max_wait must be at least as long as debounce", param="max_wait")
+        merge = Merge(delivery.delivery_id, Mode.DEBOUNCE, max_wait)
+    elif spec.max_wait is not None:
+        raise InvalidInput("max_wait requires debounce", param="max_wait")
+    elif spec.if_pending in get_args(IfPending):
+        merge = Merge(delivery.delivery_id, Mode(str(spec.if_pending)))
+    else:
+        raise InvalidInput("if_pending must be keep, replace or reschedule", param="if_pending")
+    return delivery._replace(delivery_id=secrets.token_bytes(16), delay_us=delay, merge=merge)
 
 
 def scheduled(handlers: Mapping[str, JobHandler], max_payload_bytes: int, schedule: Schedule, due: int) -> NewDelivery:

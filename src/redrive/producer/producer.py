@@ -15,15 +15,17 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from redrive import tracing
-from redrive.domain.identity import Key, Unique
+from redrive.domain.identity import Key, Unique, from_text
+from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 from redrive.domain.values import check_label, check_slug
 from redrive.errors import ConfigError, RedriveError
 from redrive.ledger import opening
-from redrive.ledger.base import Accept, Ledger, Order, Publish
+from redrive.ledger.base import Accept, Ledger, MergingAccept, Order, Publish
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.sqlite.clock import wall_us
 from redrive.process import fork
+from redrive.process.running_job import running_job
 from redrive.process.threads import call_within
 from redrive.producer.job_spec import JobSpec, prepare
 from redrive.producer.rejections import Rejections
@@ -220,6 +222,9 @@ class Producer:
         policy: Policy | None = None,
         connection: Any = None,
         allow_unknown: bool = False,
+        if_pending: IfPending | None = None,
+        debounce: float | timedelta | str | None = None,
+        max_wait: float | timedelta | str | None = None,
     ) -> Job:
         """Enqueue a job. Without ``connection``, it is durably committed when this method returns.
 
@@ -240,9 +245,13 @@ class Producer:
             connection: Your connection or session to the ledger's database. The write commits or rolls back with your
                 open transaction (the outbox pattern).
             allow_unknown: Allow a handler that is not registered in this application. Requires ``policy``.
+            if_pending: Deduplicate only against a job with this key that is waiting to run. ``keep`` leaves that job
+                unchanged, ``replace`` gives it the new payload, and ``reschedule`` also gives it the new due time.
+            debounce: Run with the newest payload once this key has not been enqueued for this long, such as ``"5s"``.
+            max_wait: Longest time that ``debounce`` postpones a job. Defaults to ten times ``debounce``.
 
         Returns:
-            The delivery ID, and whether this call created the job.
+            The job's delivery ID and state, and whether this call created the job.
 
         Raises:
             Conflict: The key was already used with a different payload.
@@ -251,7 +260,21 @@ class Producer:
             InvalidInput: An argument is invalid, or the payload is too large.
             LedgerError: The database cannot be used.
         """
-        spec = JobSpec(handler, payload, key, tenant, scope, destination, delay, at, priority, policy)
+        spec = JobSpec(
+            handler,
+            payload,
+            key,
+            tenant,
+            scope,
+            destination,
+            delay,
+            at,
+            priority,
+            policy,
+            if_pending,
+            debounce,
+            max_wait,
+        )
         return self.enqueue_many([spec], connection=connection, allow_unknown=allow_unknown)[0]
 
     def enqueue_many(
@@ -293,7 +316,11 @@ class Producer:
         items = self.rejections.count_error(
             lambda: [prepare(spec, known.get(spec.handler), allow_unknown, limit, clock) for spec in specs]
         )
-        return Accept(self._path_of(connection), self.producer, items)
+        if (running := running_job()) is not None:
+            parent = from_text("dlv", running.delivery_id)
+            items = [item._replace(parent=parent) for item in items]
+        kind = MergingAccept if any(item.merge for item in items) else Accept
+        return kind(self._path_of(connection), self.producer, items)
 
     def accept(self, items: Sequence[NewDelivery]) -> list[Job]:
         """Enqueue deliveries prepared by redrive itself, bypassing queue depth limits."""
@@ -401,18 +428,20 @@ class Producer:
 
     def _take(self, order: Order[T], connection: Any) -> T:
         begun = time.time_ns()
-        if connection is not None:
-            return _traced(order, self.rejections.count_refusal(self.ledger.take_in(connection, order)), begun)
-        with self.rejections.handed_over() as counts:
-            return _traced(order, self.ledger.take(order, counts), begun)
+        with self.rejections:
+            if connection is not None:
+                return _traced(order, self.rejections.count_refusal(self.ledger.take_in(connection, order)), begun)
+            with self.rejections.handed_over() as counts:
+                return _traced(order, self.ledger.take(order, counts), begun)
 
     async def _take_async(self, order: Order[T], connection: Any) -> T:
         begun = time.time_ns()
-        if connection is not None:
-            results = self.rejections.count_refusal(await self.ledger.take_in_async(connection, order))
-            return _traced(order, results, begun)
-        with self.rejections.handed_over() as counts:
-            return _traced(order, await self.ledger.take_async(order, counts), begun)
+        with self.rejections:
+            if connection is not None:
+                results = self.rejections.count_refusal(await self.ledger.take_in_async(connection, order))
+                return _traced(order, results, begun)
+            with self.rejections.handed_over() as counts:
+                return _traced(order, await self.ledger.take_async(order, counts), begun)
 
     def _path_of(self, connection: Any) -> str:
         return self.path if connection is None else "connection"

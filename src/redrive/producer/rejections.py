@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping
 from typing import TypeVar
 
-from redrive.errors import RedriveError, TooMuchWaiting
+from redrive.errors import Conflict, RedriveError, TooMuchWaiting
 
 T = TypeVar("T")
 
@@ -21,6 +21,13 @@ class Rejections:
 
     def __bool__(self) -> bool:
         return bool(self._counts)
+
+    def __enter__(self) -> None:
+        """Count a conflict or full queue that the ledger raises, since it has undone its own record of them."""
+
+    def __exit__(self, kind: object, exc: BaseException | None, traceback: object) -> None:
+        if isinstance(exc, Conflict | TooMuchWaiting):
+            self._add({exc.code: 1})
 
     def count_error(self, check: Callable[[], T]) -> T:
         """Call ``check`` and return its result, counting any redrive error that it raises."""

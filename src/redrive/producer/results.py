@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from redrive.domain import identity
-from redrive.domain.delivery import Decided, Enqueued, NewDelivery, NewEvent, Published
+from redrive.domain.delivery import Decided, Enqueued, Matched, NewDelivery, NewEvent, Published
 from redrive.errors import Conflict
 from redrive.ledger.limits.admission import too_much
 
@@ -18,10 +18,15 @@ class Job:
     Attributes:
         delivery_id: The job's ``dlv_`` ID.
         created: False if a job with the same idempotency key already existed.
+        state: The job's state at the time of the call: ``waiting``, ``leased`` (running), ``delivered``, ``no_op``,
+            ``dead``, ``cancelled``, or ``deleted`` by retention. None if an older API server did not report it.
+        replaced: The ID of the pending job that this call cancelled and replaced, if any.
     """
 
     delivery_id: str
     created: bool
+    state: str | None = field(default=None, compare=False, repr=False)
+    replaced: str | None = field(default=None, compare=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +56,16 @@ def jobs_of(items: Sequence[NewDelivery], results: Sequence[Enqueued]) -> list[J
             hint="nothing was enqueued; use a new key for a changed payload",
         )
     _check_room(results, "enqueued")
-    return [Job(identity.to_text("dlv", result.delivery_id), result.decided is Decided.CREATED) for result in results]
+    return [_job(result) for result in results]
+
+
+def _job(result: Enqueued) -> Job:
+    delivery_id = identity.to_text("dlv", result.delivery_id)
+    if not isinstance(result, Matched):
+        return Job(delivery_id, result.decided is Decided.CREATED, "waiting")
+    if result.replaced is None:
+        return Job(delivery_id, False, "deleted" if result.existing is None else result.existing.label)
+    return Job(delivery_id, True, "waiting", identity.to_text("dlv", result.replaced))
 
 
 def publications_of(events: Sequence[NewEvent], results: Sequence[Published]) -> list[Publication]:

@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from typing import Any, Final, TypedDict
 
 from redrive.domain.identity import Key, Unique
+from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
 
 
@@ -22,6 +23,9 @@ class EnqueueOptions(TypedDict, total=False):
     priority: int
     policy: Policy | None
     connection: Any
+    if_pending: IfPending | None
+    debounce: float | timedelta | str | None
+    max_wait: float | timedelta | str | None
 
 
 _CELERY: Final = {

@@ -119,6 +119,9 @@ class Rules:
         policy = self.ledger.policies.get(self.facts["policy_version"], {})
         born = max(self.facts["first_due_at"], self.facts["first_queued_at"])
         grant = (policy.get("max_attempts"), born + policy.get("max_age", 0))
+        for transition in self.case.transitions:
+            if transition["kind"] == "replaces":
+                grant = (min(policy.get("max_attempts", 0), self.facts["max_attempts"]), transition["amount"])
         if grant != (self.facts["max_attempts"], self.facts["deadline_at"]):
             yield "the first budget does not match the policy"
 

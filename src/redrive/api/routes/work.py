@@ -6,7 +6,7 @@ import base64
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, fields, replace
 from datetime import datetime
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final, TypeVar, cast
 
 from redrive.api.authorization import Caller, EventType, Owner, Towards
 from redrive.api.errors import once
@@ -18,6 +18,7 @@ from redrive.domain.handlers import SWEEPS
 from redrive.domain.identity import UNIQUE, Key, Unique
 from redrive.domain.key_json import read_key
 from redrive.domain.payload import canonical_json
+from redrive.domain.pending import IfPending
 from redrive.domain.policy import JOBS, Jitter, OnUnknown, Policy
 from redrive.errors import ConfigError, InvalidInput
 from redrive.producer.job_spec import JobSpec
@@ -186,6 +187,9 @@ class NewJob:
     at: Annotated[datetime | None, says("Earliest time of the first attempt.")] = None
     priority: Annotated[int, says("Priority among the handler's jobs. 0 is highest.", minimum=0, maximum=3)] = 2
     policy: RetryPolicy | None = None
+    if_pending: str | None = None
+    debounce: Time = None
+    max_wait: Time = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -204,6 +208,8 @@ class EnqueuedJob:
 
     delivery: str
     created: bool
+    state: str | None = None
+    replaced: str | None = None
 
 
 async def enqueue_jobs(caller: Caller, given: NewJobs) -> Listed[EnqueuedJob]:
@@ -221,7 +227,16 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> Listed[EnqueuedJob]:
         policy = None if one.policy is None else one.policy.over(JOBS if known is None else known.policy)
         key = _identity(one.key, one.unique, "key")
         rest = (one.tenant, one.scope, one.destination, one.delay, one.at, one.priority)
-        return JobSpec(one.handler, one.payload, key, *rest, policy)
+        return JobSpec(
+            one.handler,
+            one.payload,
+            key,
+            *rest,
+            policy,
+            cast("IfPending | None", one.if_pending),
+            one.debounce,
+            one.max_wait,
+        )
 
     jobs = _each(given.jobs, "jobs", spec)
     try:
@@ -234,7 +249,7 @@ async def enqueue_jobs(caller: Caller, given: NewJobs) -> Listed[EnqueuedJob]:
             return prepare_job(one, app.job_handlers.get(one.handler), unknown, most, lambda: caller.now)
 
         raise _with_index(exc, jobs, "jobs", check) from None
-    return Listed([EnqueuedJob(one.delivery_id, one.created) for one in made])
+    return Listed([EnqueuedJob(one.delivery_id, one.created, one.state, one.replaced) for one in made])
 
 
 # Shared helpers

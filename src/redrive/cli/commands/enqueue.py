@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Callable, Sequence
-from typing import Annotated, Any
+from typing import Annotated, Any, cast
 
 import typer
 
@@ -19,6 +19,7 @@ from redrive.domain.identity import delivery_id as delivery_identity
 from redrive.domain.identity import event_id as event_identity
 from redrive.domain.key_json import read_key
 from redrive.domain.payload import canonical_json, parse_json_bytes
+from redrive.domain.pending import IfPending
 from redrive.domain.policy import JOBS, Policy
 from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput, PayloadInvalid, RedriveError, UnknownHandler
@@ -84,6 +85,21 @@ def enqueue(
     default_policy: Annotated[
         bool, typer.Option("--default-policy", help="Use the default retry policy for jobs instead of the handler's")
     ] = False,
+    if_pending: Annotated[
+        str | None,
+        typer.Option(
+            "--if-pending",
+            help="Deduplicate only against a waiting job with this key, and keep, replace or reschedule that job",
+            metavar="ACTION",
+        ),
+    ] = None,
+    debounce: Annotated[
+        str | None, typer.Option("--debounce", help="Run once this key has not been enqueued for this long, such as 5s")
+    ] = None,
+    max_wait: Annotated[
+        str | None,
+        typer.Option("--max-wait", help="Longest time that --debounce postpones a job (default: ten times --debounce)"),
+    ] = None,
 ) -> int | None:
     """Enqueue a job.
 
@@ -125,6 +141,9 @@ def enqueue(
             priority=priority,
             policy=policy,
             allow_unknown=allow_unknown,
+            if_pending=cast("IfPending | None", if_pending),
+            debounce=debounce,
+            max_wait=max_wait,
         )
     except UnknownHandler as exc:
         raise UnknownHandler(
@@ -138,12 +157,18 @@ def enqueue(
         raise
     over = _exceeded_limits(session, [job.delivery_id]) if job.created else []
     if not session.out.is_table:
-        session.out.document({"delivery": job.delivery_id, "created": job.created, "over_ceiling": over})
+        shown = {"delivery": job.delivery_id, "created": job.created, "over_ceiling": over}
+        extra = {"state": None if job.created else job.state, "replaced": job.replaced}
+        session.out.document(shown | {name: value for name, value in extra.items() if value})
         return 0
     if job.created:
         session.out.line(f"{job.delivery_id} accepted{_over(over)}")
     else:
         session.out.line(f"{job.delivery_id} already exists with the same payload; nothing was added")
+    if job.replaced:
+        session.out.note(f"it replaces {job.replaced}")
+    elif job.state and not job.created:
+        session.out.note(f"the existing job is {job.state}")
     session.out.note(f"track it with: redrive delivery timeline {job.delivery_id}")
     return 0
 

@@ -14,6 +14,7 @@ from redrive.domain.decide import MIN_DEFERRAL
 from redrive.domain.delivery import AFTER_SUCCESS, REPEATS_LISTED, Disposition, Hold, Lane
 from redrive.domain.effect import Tried, leaves_open, may_have_acted
 from redrive.domain.outcome import Category, Flag, OutcomeKind
+from redrive.domain.pending import REPLACES
 from redrive.domain.policy import Policy
 from redrive.ledger.integrity.dead_letters import borne_out, counted
 from redrive.ledger.records import iso
@@ -107,7 +108,11 @@ class Fold:
         policy = self.policies.get(facts.policy_version)
         if policy is not None:
             deadline = max(facts.first_due_at, facts.first_queued_at) + policy.max_age
-            if (facts.max_attempts, facts.deadline_at) != (policy.max_attempts, deadline):
+            inherited = [t.amount for t in self.e.transitions if t.kind == REPLACES]
+            if inherited:
+                if facts.max_attempts > policy.max_attempts or inherited != [facts.deadline_at]:
+                    yield Finding("grant", "the retry budget does not match the one inherited from the replaced job")
+            elif (facts.max_attempts, facts.deadline_at) != (policy.max_attempts, deadline):
                 yield Finding("grant", "the initial retry budget does not match the delivery's policy")
         latest = self.grants[-1]
         want = (latest.generation, latest.max_attempts, self.e.deadline(latest))

@@ -40,6 +40,7 @@ _PARTS: Final = (
     "purge_transition",
     "purge_repeat",
     "purge_repeat_count",
+    "purge_pending_key",
     "purge_state",
     "purge_delivery",
 )

@@ -6,16 +6,17 @@ import json
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from itertools import accumulate
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, cast
 
 from redrive.domain import identity
-from redrive.domain.delivery import Decided, Enqueued, NewDelivery, NewEvent, Published
+from redrive.domain.delivery import Decided, Enqueued, Matched, NewDelivery, NewEvent, Published
 from redrive.domain.policy import Policy
-from redrive.ledger.base import Accept, Order, Publish
+from redrive.ledger.base import Accept, MergingAccept, Order, Publish
+from redrive.ledger.lifecycle.merge import accept_merging
 from redrive.ledger.limits.admission import ENGINES_PATH, refusal_of
 from redrive.ledger.postgres.statements import array
 from redrive.ledger.statements import sql
-from redrive.ledger.tx import Params, Tx
+from redrive.ledger.tx import Params, Row, Tx
 
 R = TypeVar("R")
 AGAIN: Final = 1
@@ -59,11 +60,13 @@ def refused(results: Sequence[Enqueued | Published]) -> bool:
 
 
 def take_in(tx: Tx, environment: str, order: Order[R], mode: int = 0) -> R:
-    """Write one request in an open transaction, using one statement.
+    """Write one request in an open transaction, using one statement unless it merges jobs.
 
     Its policies must already be stored. Inserting them in the application's transaction would block other producers,
     and that transaction's snapshot may be too old to see policies that they have stored.
     """
+    if isinstance(order, MergingAccept):
+        return cast("R", accept_merging(tx, order, lambda part: take_in(tx, environment, part, mode)))
     return take_all(tx, environment, [order], mode, {})[0]
 
 
@@ -87,10 +90,13 @@ def accept_each(tx: Tx, environment: str, items: Sequence[NewDelivery], path: st
     policies = dict(_policy_row(item.policy) for item in items)
     params = _accept_params(environment, items, range(len(items)), path, producer, 0, policies)
     rows = tx.rows(sql("accept"), params) if items else []
-    return [
-        Enqueued(seq, item.delivery_id, Decided(decided), refusal_of(info))
-        for item, (_, seq, decided, info) in zip(items, rows, strict=True)
-    ]
+    return [_enqueued(item, row) for item, row in zip(items, rows, strict=True)]
+
+
+def _enqueued(item: NewDelivery, row: Row) -> Enqueued:
+    _, seq, decided, info, state = row
+    result = Enqueued(seq, item.delivery_id, Decided(decided), refusal_of(info))
+    return Matched.of(result, state=state) if result.decided is Decided.DUPLICATE else result
 
 
 def _accept(
@@ -103,13 +109,7 @@ def _accept(
     first = orders[0]
     params = _accept_params(environment, items, calls, first.path, first.producer, mode, policies)
     rows = iter(tx.rows(sql("accept"), params))
-    return [
-        [
-            Enqueued(seq, item.delivery_id, Decided(decided), refusal_of(info))
-            for item, (_, seq, decided, info) in zip(order.items, rows, strict=False)
-        ]
-        for order in orders
-    ]
+    return [[_enqueued(item, row) for item, row in zip(order.items, rows, strict=False)] for order in orders]
 
 
 def _accept_params(
@@ -136,6 +136,9 @@ def _accept_params(
                 item.hold,
                 item.delay_us,
                 item.available_at,
+                item.parent,
+                item.merge and item.merge.mode,
+                item.budget,
             ),
             len(kinds) + 1,
         )
@@ -172,7 +175,11 @@ def _kind(
     hold: int,
     delay: int,
     due: int | None,
+    parent: bytes | None,
+    if_pending: str | None,
+    budget: tuple[int, int] | None,
 ) -> dict[str, Any]:
+    attempts, deadline = budget or (policy.max_attempts, None)
     return {
         "handler": handler,
         "tenant": tenant,
@@ -186,10 +193,13 @@ def _kind(
         "priority": priority,
         "hold": int(hold),
         "policy_version": _policy_row(policy)[0],
-        "max_attempts": policy.max_attempts,
+        "max_attempts": attempts,
         "max_age": policy.max_age,
         "due": due,
         "delay": delay,
+        "deadline": deadline,
+        "parent": parent and parent.hex(),
+        "if_pending": if_pending,
     }
 
 

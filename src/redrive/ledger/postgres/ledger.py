@@ -8,7 +8,7 @@ import os
 import socket
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, cast
 
 from redrive.domain import identity
 from redrive.domain.breaker import BreakerRules
@@ -17,7 +17,7 @@ from redrive.domain.policy import Policy
 from redrive.domain.ports import LIVE_US, Claimed, Extended, Grant, Granted, Reaped, Wants, at_once, unheard
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import EnvironmentMismatch, InvalidInput, LedgerError
-from redrive.ledger.base import Order
+from redrive.ledger.base import MergingAccept, Order
 from redrive.ledger.lifecycle import reap as reaping
 from redrive.ledger.lifecycle import worker_report as reporting
 from redrive.ledger.limits.admission import ENGINES_PATH
@@ -118,10 +118,26 @@ class PostgresLedger:
     # Enqueueing and publishing.
 
     def take(self, order: Order[R], rejected: Mapping[str, int]) -> R:
+        if isinstance(order, MergingAccept):
+            return cast("R", self._take_alone(order, rejected))
         return self._coalescer.take(order, rejected)
 
     async def take_async(self, order: Order[R], rejected: Mapping[str, int]) -> R:
+        if isinstance(order, MergingAccept):
+            # Waiting for another producer's key must not occupy the threads that a worker in this process needs.
+            return cast("R", await asyncio.shield(asyncio.to_thread(self._take_alone, order, rejected)))
         return await self._coalescer.take_async(order, rejected)
+
+    def _take_alone(self, order: MergingAccept, rejected: Mapping[str, int]) -> list[Enqueued]:
+        """Write a request that needs several statements, and therefore cannot join a group commit."""
+        self._orders.store_policies(accept.policies_of(order))
+
+        def operation(tx: Tx, now: int) -> list[Enqueued]:
+            result = accept.take_in(tx, self._stamped, order)
+            tx.many(sql("rejection_count"), sorted(rejected.items()))
+            return result
+
+        return self.transact_sync(operation, "enqueue")
 
     def take_in(self, connection: Any, order: Order[R]) -> R:
         self._orders.store_policies(accept.policies_of(order))

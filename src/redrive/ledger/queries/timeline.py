@@ -14,10 +14,12 @@ from redrive.domain.effect import Ambiguity, Verdict
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.outcome import Category
+from redrive.domain.pending import REPLACES, Mode
 from redrive.errors import NotFound
 from redrive.ledger.limits import pauses
 from redrive.ledger.limits.admission import OVER_CEILING
 from redrive.ledger.queries.ambiguity import IMPORTED, effect_of, judged
+from redrive.ledger.queries.parents import describe_parent
 from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry, hold_word, iso, span
 from redrive.ledger.statements import sql
 from redrive.ledger.tables.history import hold_of
@@ -127,8 +129,11 @@ class _Timeline:
             self._attempt(attempt)
         self._open()
         deferred = self._deferral_counts()
+        debounced = [row[0] for row in self.transitions if (row[2], row[7]) == ("rescheduled", Mode.DEBOUNCE)]
+        counts, superseded = deferred | dict.fromkeys(debounced[-1:], len(debounced)), set(debounced[:-1])
         for row in self.transitions:
-            self._transition(row, deferred)
+            if row[0] not in superseded:
+                self._transition(row, counts)
         for letter in self.dead:
             self._dead(letter)
         for generation in self.generations:
@@ -146,10 +151,11 @@ class _Timeline:
         due = f", due {iso(view.first_due_at)}" if view.first_due_at > view.first_queued_at else ""
         hold = hold_word(first_hold)
         held = f", held ({hold})" if hold else ""
+        origin, parent = describe_parent(self.tx, self.seq, all_tenants=self.counted)
         self.add(
             view.first_queued_at,
             "accepted",
-            f"accepted{source}: up to {_attempts(budget)} until {iso(deadline)}{due}{held}",
+            f"accepted{source}: up to {_attempts(budget)} until {iso(deadline)}{due}{held}{origin}",
             fence=0,
             rank=0,
             generation=0,
@@ -160,6 +166,7 @@ class _Timeline:
             first_due_at=iso(view.first_due_at),
             hold=hold,
             policy_version=str(policy),
+            **parent,
         )
 
     def _repeats(self) -> None:
@@ -266,9 +273,9 @@ class _Timeline:
         stops.append(self.view.fence + (0 if open_lease else 1))
         return {number: next(s for s in stops if s > fence) - fence for fence, number in marks}
 
-    def _transition(self, row: Row, deferred: dict[int, int]) -> None:
+    def _transition(self, row: Row, counts: dict[int, int]) -> None:
         number, at, kind, generation, fence, category, actor, reason, amount = row
-        count = deferred.get(number)
+        count = counts.get(number)
         because = f": {reason}" if reason else ""
         who = f" by {actor}" if actor else ""
         if kind == "deferred":
@@ -300,7 +307,9 @@ class _Timeline:
         elif kind == "rescheduled":
             text = f"next attempt moved to {iso(amount)}{who}{because}"
         elif kind == "age_extended":
-            text = f"deadline extended by {span(amount)} for time spent paused"
+            text = f"deadline extended by {span(amount)} for {'the later start' if category else 'time spent paused'}"
+        elif kind == REPLACES:
+            text = f"replaces {reason} and continues its retry budget"
         elif kind.startswith("late_"):
             text = f"outcome reported after the lease ended, and accepted: {kind[5:]} ({category})"
         elif kind.startswith("evidence_"):

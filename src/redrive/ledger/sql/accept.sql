@@ -5,8 +5,8 @@
 UPDATE clock SET now = max(now, ?1) RETURNING now
 
 -- name: accept (postgres)
--- See accept_2.
-SELECT ord, seq, decided, info
+-- See accept_2. Adds the state of each existing delivery.
+SELECT ord, seq, decided, info, CASE WHEN decided = 'duplicate' THEN {schema}.disposition_1(seq) END
 FROM {schema}.accept_2($1::text, $2::text, $3::text::int[], $4::text::int[], $5::text, $6::bytea, $7::bytea, $8::bytea,
                        $9::text::int[], $10::text, $11::text, $12::text, $13::int, $14::boolean)
 
@@ -46,8 +46,8 @@ ON CONFLICT (delivery_id) DO NOTHING
 -- name: delivery_insert (sqlite)
 INSERT INTO delivery (seq, delivery_id, handler, tenant, scope, destination, key, event_seq, payload, content_type,
                       envelope_version, policy_version, max_attempts, deadline_at, first_queued_at, first_due_at,
-                      first_hold)
-VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17)
+                      first_hold, parent, if_pending)
+VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, ?13, ?14, ?15, ?16, ?17, ?18, ?19)
 
 -- name: state_insert (sqlite)
 INSERT INTO delivery_state (seq, route, flow, lane, priority, disposition, hold, generation, attempt, max_attempts,

@@ -12,7 +12,17 @@ from itertools import chain
 from typing import Any
 
 from redrive.domain import identity
-from redrive.domain.delivery import REPEATS_LISTED, Decided, Enqueued, NewDelivery, NewEvent, Published, Stage
+from redrive.domain.delivery import (
+    REPEATS_LISTED,
+    Decided,
+    Disposition,
+    Enqueued,
+    Matched,
+    NewDelivery,
+    NewEvent,
+    Published,
+    Stage,
+)
 from redrive.domain.metrics import REPEAT
 from redrive.domain.policy import Policy
 from redrive.errors import Conflict
@@ -74,13 +84,13 @@ def accept(
     policies: dict[int, str] = {}
     for index, (item, seq) in enumerate(zip(items, seqs, strict=True)):
         if seq is None:
-            results.append(_found(tx, now, item, path=path, producer=producer))
+            results.append(_found(tx, now, item, first, path=path, producer=producer))
             continue
         version, spec = _policy_row(item.policy)
         policies[version] = spec
         due = item.available_at if item.available_at is not None else now + item.delay_us
         # max_age counts from the due time, so a scheduled delay does not use it up.
-        deadline = max(due, now) + item.policy.max_age
+        attempts, deadline = item.budget or (item.policy.max_attempts, max(due, now) + item.policy.max_age)
         event_seq = None if event_seqs is None else event_seqs[index]
         facts.append(
             (
@@ -96,11 +106,13 @@ def accept(
                 item.content_type,
                 item.envelope_version,
                 version,
-                item.policy.max_attempts,
+                attempts,
                 deadline,
                 now,
                 due,
                 int(item.hold),
+                item.parent,
+                item.merge and item.merge.mode.value,
             )
         )
         states.append(
@@ -110,7 +122,7 @@ def accept(
                 _flow(item.handler, item.envelope_version, item.destination, item.tenant),
                 item.priority,
                 int(item.hold),
-                item.policy.max_attempts,
+                attempts,
                 deadline,
                 due,
                 _share(item.tenant),
@@ -126,9 +138,12 @@ def accept(
     return results
 
 
-def _found(tx: Tx, now: int, item: NewDelivery, *, path: str, producer: str) -> Enqueued:
+def _found(tx: Tx, now: int, item: NewDelivery, first: int, *, path: str, producer: str) -> Enqueued:
+    """Record a repeated ID. Seqs from ``first`` on belong to the current batch, whose rows are not yet inserted."""
     seq, known_hash = tx.rows(sql("identity_find"), (item.delivery_id,))[0]
-    return _repeat(tx, now, seq, item.delivery_id, same=known_hash == item.payload_hash, path=path, producer=producer)
+    result = _repeat(tx, now, seq, item.delivery_id, same=known_hash == item.payload_hash, path=path, producer=producer)
+    state = [(Disposition.WAITING,)] if seq >= first else tx.rows(sql("stands"), (seq,))
+    return Matched.of(result, state=state[0][0] if state else None)
 
 
 def _repeat(tx: Tx, now: int, seq: int, delivery_id: bytes, *, same: bool, path: str, producer: str) -> Enqueued:

@@ -20,10 +20,11 @@ from redrive.domain.policy import Policy
 from redrive.domain.ports import LIVE_US, Claimed, Extended, Grant, Granted, Reaped, Wants, at_once, unheard
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import LedgerError, LedgerReadOnly
-from redrive.ledger.base import Accept, Order, Publish
+from redrive.ledger.base import Accept, MergingAccept, Order, Publish
 from redrive.ledger.lifecycle import reap as reaping
 from redrive.ledger.lifecycle import worker_report as reporting
 from redrive.ledger.lifecycle.cancelled_claims import Leftovers
+from redrive.ledger.lifecycle.merge import accept_merging
 from redrive.ledger.limits.admission import ENGINES_PATH
 from redrive.ledger.migrate import Migration
 from redrive.ledger.sqlite import close as closing
@@ -365,6 +366,8 @@ def _taking(order: Order[R], rejected: Mapping[str, int]) -> AnyOperation[R]:
 
     def operation(tx: Tx, now: int) -> Any:
         enqueue.count_rejections(tx, rejected)
+        if isinstance(order, MergingAccept):
+            return accept_merging(tx, order, lambda part: _taking(part, {})(tx, now))
         if isinstance(order, Accept):
             return enqueue.accept_all(tx, now, order.items, path=order.path, producer=order.producer)
         assert isinstance(order, Publish)

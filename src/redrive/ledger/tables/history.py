@@ -127,7 +127,7 @@ class Transition(NamedTuple):
     fence: int
     category: str | None
     amount: int | None = None
-    """In microseconds, the deadline extension of ``age_extended`` or the new due time of ``rescheduled``."""
+    """In microseconds, the extension (``age_extended``), due time (``rescheduled``) or deadline (``replaces``)."""
 
 
 class Finding(NamedTuple):

@@ -54,7 +54,8 @@ BEGIN
         SELECT * FROM ROWS FROM (json_to_recordset(kinds::json) AS (
           handler text, tenant text, scope text, destination text, content_type text, envelope_version int,
           route bigint, flow bigint, share bigint, priority int, hold int, policy_version bigint,
-          max_attempts int, max_age bigint, due bigint, delay bigint)) WITH ORDINALITY
+          max_attempts int, max_age bigint, due bigint, delay bigint, deadline bigint, parent text,
+          if_pending text)) WITH ORDINALITY
       ), item AS MATERIALIZED (
         SELECT nextval('{schema}.delivery_seq') AS seq, i.kind, i.o, i.key,
                substr(ids, 16 * i.o::int - 15, 16) AS delivery_id,
@@ -72,17 +73,18 @@ BEGIN
       ), due AS MATERIALIZED (
         SELECT i.*, k.*, coalesce(k.due, now_us + coalesce(k.delay, 0)) AS available_at,
                -- max_age counts from the due time, so a scheduled delay does not use it up.
-               greatest(coalesce(k.due, now_us + coalesce(k.delay, 0)), now_us) + k.max_age AS deadline_at
+               coalesce(k.deadline,
+                        greatest(coalesce(k.due, now_us + coalesce(k.delay, 0)), now_us) + k.max_age) AS deadline_at
         FROM item i JOIN k ON k.ordinality = i.kind
         WHERE (i.seq IN (SELECT new.seq FROM new)) IS TRUE  -- forces a hash lookup: see publish_2
         ORDER BY i.seq
       ), fact AS (
         INSERT INTO {schema}.delivery (seq, policy_version, deadline_at, first_queued_at, first_due_at, max_attempts,
                                        envelope_version, first_hold, delivery_id, payload_hash, handler, tenant, scope,
-                                       destination, key, content_type, payload)
+                                       destination, key, content_type, payload, parent, if_pending)
         SELECT d.seq, d.policy_version, d.deadline_at, now_us, d.available_at, d.max_attempts, d.envelope_version,
                coalesce(d.hold, 0), d.delivery_id, d.payload_hash, d.handler, d.tenant, d.scope,
-               coalesce(d.destination, ''), d.key, d.content_type, d.payload
+               coalesce(d.destination, ''), d.key, d.content_type, d.payload, decode(d.parent, 'hex'), d.if_pending
         FROM due d
       ), state AS (
         INSERT INTO {schema}.delivery_state (seq, route, flow, share, deadline_at, available_at, fence, generation,
@@ -185,6 +187,15 @@ BEGIN
   SELECT k.o, x.seq, x.first_seen, x.purged_at, x.payload_hash
   FROM generate_series(1, length(ids) / 16) k (o)
   JOIN {schema}.identity x ON x.delivery_id = substr(ids, 16 * k.o - 15, 16);
+END
+$$;
+
+-- A delivery's state, or null if retention has deleted it. Unlike a subquery, a volatile function sees rows that were
+-- written after the calling statement began.
+CREATE OR REPLACE FUNCTION {schema}.disposition_1(of_seq bigint) RETURNS smallint LANGUAGE plpgsql
+SET enable_seqscan = off SET jit = off AS $$
+BEGIN
+  RETURN (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = of_seq);
 END
 $$;
 

@@ -1,0 +1,142 @@
+"""Enqueue jobs whose key deduplicates only while a job is pending.
+
+Two locks last until the producer's transaction ends. The lock on the key orders its producers. The lock on the pending
+job makes workers skip it, so that the job cannot start before the producer's own changes are visible.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from redrive.domain.delivery import Decided, Disposition, Enqueued, Hold, Matched, NewDelivery
+from redrive.domain.identity import to_text
+from redrive.domain.pending import REPLACES, Merge, Mode, Timing
+from redrive.errors import Conflict
+from redrive.ledger.base import Accept
+from redrive.ledger.lifecycle.reschedule import reschedule
+from redrive.ledger.limits.admission import too_much
+from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.tables.policies import policy_of
+from redrive.ledger.tx import Tx
+
+Insert = Callable[[Accept], list[Enqueued]]
+"""A ledger's ordinary atomic enqueue, in the same transaction."""
+
+
+def accept_merging(tx: Tx, order: Accept, insert: Insert) -> list[Enqueued]:
+    """Store a request atomically, merging its jobs into pending jobs where they ask for it.
+
+    Raises :class:`~redrive.errors.Conflict` or :class:`~redrive.errors.TooMuchWaiting` after undoing its own changes,
+    so the transaction remains usable.
+    """
+    merger = _Merger(tx, order, insert)
+    ordinary = {index: item for index, item in enumerate(order.items) if item.merge is None}
+    # Locking in key order prevents deadlocks between batches.
+    keyed = sorted((item.merge.key_id, index, item.merge) for index, item in enumerate(order.items) if item.merge)
+    with tx.savepoint():
+        results = {index: merger.accept(order.items[index], merge) for _, index, merge in keyed}
+        if ordinary:
+            results.update(zip(ordinary, merger.store(*ordinary.values()), strict=True))
+    return [results[index] for index in sorted(results)]
+
+
+class _Job(NamedTuple):
+    seq: int
+    delivery_id: bytes
+    payload_hash: bytes
+    envelope_version: int
+    scope: str | None
+    destination: str
+    priority: int
+    policy_version: int
+    disposition: int
+    hold: int
+    fence: int
+    attempts_left: int
+    due_at: int
+    deadline_at: int
+    attempted: bool
+
+
+def _content(job: _Job | NewDelivery) -> tuple[object, ...]:
+    """Return the fields that only a replacement can change."""
+    return bytes(job.payload_hash), job.envelope_version, job.scope, job.destination, job.priority
+
+
+@dataclass(frozen=True, slots=True)
+class _Merger:
+    tx: Tx
+    order: Accept
+    insert: Insert
+
+    def accept(self, item: NewDelivery, merge: Merge) -> Enqueued:
+        newest, earlier, first_at = self.tx.rows(sql("pending_key_lock"), (merge.key_id,))[0]
+        unfinished = [job for seq in (newest, *json.loads(earlier)) if seq and (job := self._read(seq))]
+        now = ledger_now(self.tx, 0)  # read after waiting for the key
+        if pending := self._lock_pending(unfinished, item, now):
+            timing = self._timing(pending, item)
+            due_at = now + item.delay_us if item.available_at is None else item.available_at
+            if merge.mode is Mode.DEBOUNCE:
+                timing = timing.debounced(min(due_at, first_at + merge.max_wait))
+            elif merge.mode is Mode.RESCHEDULE:
+                timing = timing.rescheduled(due_at, now)
+            if merge.mode is Mode.KEEP or _content(pending) == _content(item):
+                self._move(pending, timing, merge.mode, now)
+                return self.store(item._replace(delivery_id=bytes(pending.delivery_id)))[0]  # records the duplicate
+            result = self._replace(pending, item, timing, now)
+        else:
+            result, first_at = self.store(item)[0], now
+        earlier = json.dumps([job.seq for job in unfinished])
+        self.tx.run(sql("pending_key_set"), (merge.key_id, result.seq, earlier, first_at))
+        return result
+
+    def store(self, *items: NewDelivery) -> list[Enqueued]:
+        results = self.insert(Accept(self.order.path, self.order.producer, items))
+        for item, result in zip(items, results, strict=True):
+            if result.decided is Decided.CONFLICT:
+                fix = 'pass if_pending="replace"' if item.merge else "use a new key"
+                raise Conflict(
+                    f"handler {item.handler!r} already has a job with key {item.key_text!r} and a different payload",
+                    param="key",
+                    hint=f"nothing was enqueued; {fix} for a changed payload",
+                )
+            if result.refusal is not None:
+                raise too_much(result.refusal, "enqueued")
+        return results
+
+    def _read(self, seq: int) -> _Job | None:
+        return next(map(_Job._make, self.tx.rows(sql("pending_job"), (seq,))), None)
+
+    def _lock_pending(self, jobs: Iterable[_Job], item: NewDelivery, now: int) -> _Job | None:
+        """Lock the first job that can absorb new work, and return its current state."""
+        for job in jobs:
+            usable = job.disposition == Disposition.WAITING and not self._timing(job, item).expiring(now)
+            if usable and self.tx.rows(sql("pending_job_lock"), (job.seq,)):
+                return self._read(job.seq)
+        return None
+
+    def _timing(self, job: _Job, item: NewDelivery) -> Timing:
+        policy = item.policy if item.policy.version == job.policy_version else policy_of(self.tx, job.policy_version)
+        return Timing(job.due_at, job.deadline_at, policy.max_age, job.attempted)
+
+    def _move(self, job: _Job, timing: Timing, mode: Mode, now: int) -> None:
+        if timing.due_at != job.due_at:
+            reschedule(self.tx, now, {job.seq: timing.due_at}, actor=self.order.producer, reason=mode.value)
+        if extension := timing.deadline_at - job.deadline_at:
+            self.tx.run(sql("pending_job_note"), (job.seq, now, "age_extended", mode.value, None, extension))
+            self.tx.run(sql("pending_job_extend"), (job.seq, timing.deadline_at))
+
+    def _replace(self, job: _Job, item: NewDelivery, timing: Timing, now: int) -> Enqueued:
+        """Cancel a job, whose payload is immutable, and pass its remaining budget and its hold to a new one."""
+        tx, old_id = self.tx, bytes(job.delivery_id)
+        tx.run(sql("cancel_waiting"), (job.seq,))  # first, to make room under a queue depth limit
+        reason = f"replaced by {to_text('dlv', item.delivery_id)}"
+        tx.run(sql("transition_insert"), (job.seq, now, "cancelled", 0, job.fence, None, self.order.producer, reason))
+        budget = min(job.attempts_left, item.policy.max_attempts), timing.deadline_at
+        (result,) = self.store(item._replace(available_at=timing.due_at, hold=Hold(job.hold), budget=budget))
+        entry = (REPLACES, "attempted" if job.attempted else None, to_text("dlv", old_id), timing.deadline_at)
+        tx.run(sql("pending_job_note"), (result.seq, ledger_now(tx, now), *entry))
+        return Matched.of(result, replaced=old_id)

@@ -1,0 +1,44 @@
+-- Keys that deduplicate a job only while it is pending.
+
+-- name: pending_key_lock
+-- Create or lock a key, and read it. Because this writes the row, a transaction with an outdated snapshot fails with a
+-- serialization error instead of creating a second job. $1 key_id
+INSERT INTO {schema}.pending_key (key_id, seq, earlier, first_at) VALUES ($1::bytea, 0, '[]', 0)
+ON CONFLICT (key_id) DO UPDATE SET first_at = pending_key.first_at
+RETURNING seq, earlier, first_at
+
+-- name: pending_key_set
+-- $1 key_id $2 seq $3 earlier $4 first_at
+UPDATE {schema}.pending_key SET seq = $2::bigint, earlier = $3::text, first_at = $4::bigint WHERE key_id = $1::bytea
+
+-- name: pending_job
+-- An unfinished job as merge._Job. Replayed jobs are excluded, because halting a replay withdraws them. $1 seq
+SELECT s.seq, d.delivery_id, i.payload_hash, d.envelope_version, d.scope, d.destination, s.priority, d.policy_version,
+       s.disposition, s.hold, s.fence, s.max_attempts - s.attempt, s.available_at, s.deadline_at,
+       s.fence > 0 OR EXISTS (SELECT 1 FROM {schema}.transition t
+                              WHERE t.seq = $1::bigint AND t.kind = 'replaces' AND t.category = 'attempted')
+FROM {schema}.delivery_state s
+JOIN {schema}.delivery d ON d.seq = s.seq
+JOIN {schema}.identity i ON i.delivery_id = d.delivery_id
+WHERE s.seq = $1::bigint AND s.disposition + 0 <= 1 AND s.generation = 0
+
+-- name: pending_job_lock
+-- Lock a job if it is still waiting. $1 seq
+SELECT 1 FROM {schema}.delivery_state WHERE seq = $1::bigint AND disposition + 0 = 0 FOR UPDATE
+
+-- name: pending_job_extend
+-- $1 seq $2 deadline
+UPDATE {schema}.delivery_state SET deadline_at = $2::bigint WHERE seq = $1::bigint
+
+-- name: pending_job_note
+-- Add a history entry to a job that has never been leased. $1 seq $2 now $3 kind $4 category $5 reason $6 amount
+INSERT INTO {schema}.transition (seq, at, kind, generation, fence, category, reason, amount)
+VALUES ($1::bigint, $2::bigint, $3::text, 0, 0, $4::text, $5::text, $6::bigint)
+
+-- name: purge_pending_key (postgres)
+-- Delete the keys whose newest job is being deleted. A locked key is in use again. $1 seqs
+DELETE FROM {schema}.pending_key WHERE key_id = ANY (ARRAY(
+  SELECT key_id FROM {schema}.pending_key WHERE seq = ANY ($1::text::bigint[]) FOR UPDATE SKIP LOCKED))
+
+-- name: purge_pending_key (sqlite)
+DELETE FROM pending_key WHERE seq IN (SELECT value FROM json_each(?1))

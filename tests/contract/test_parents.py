@@ -1,0 +1,75 @@
+"""Jobs that handlers enqueue record their parent, which reveals re-enqueue loops."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from tests.acceptance.engine_support import assert_verified, drain
+from tests.contract.reads_support import LEDGERS, START, opened, place
+
+from redrive import UNIQUE, Context, JobSpec, Redrive
+from redrive.doctor.loops import ANY_PAYLOAD, Link, loops
+from redrive.doctor.rules import Rule
+from redrive.ledger.queries import timeline
+
+
+@pytest.fixture(params=LEDGERS)
+def app(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Redrive]:
+    clock = itertools.count(START, 100).__next__
+    with opened(place(request, tmp_path)) as desk, Redrive(desk.url, environment="test", clock=clock) as made:
+        yield made
+        assert_verified(made)
+
+
+def looping(app: Redrive) -> dict[str, int]:
+    suspects = app.examine().suspects
+    return {one.delivery.destination: one.alike for one in suspects if one.findings[0].rule is Rule.ENQUEUE_LOOP}
+
+
+def test_the_timeline_and_doctor_show_a_loop_through_two_handlers(app: Redrive) -> None:
+    chain: list[str] = []
+
+    @app.handler("ping")
+    def ping(context: Context, payload: None) -> None:
+        chain.append(context.delivery_id)
+        if len(chain) < 9:
+            app.enqueue("pong", key=UNIQUE)
+
+    @app.handler("pong")
+    async def pong(context: Context, payload: None) -> None:
+        chain.append(context.delivery_id)
+        await app.enqueue_async("ping", key=1, if_pending="keep")
+
+    app.enqueue("ping", key=UNIQUE)
+    drain(app)
+    facts = [app.operations.timeline(job)[0].facts for job in chain]
+    assert [one.get("parent_delivery") for one in facts] == [None, *chain[:-1]]
+    assert facts[-1]["re_enqueues"] == 4
+    assert looping(app) == {"handler ping": 5}
+
+
+def test_a_fan_out_is_no_loop_and_hides_its_parent_from_other_tenants(app: Redrive) -> None:
+    children: list[str] = []
+
+    @app.handler("job")
+    def job(context: Context, payload: None) -> None:
+        if context.tenant == "default":
+            app.enqueue_many([JobSpec("job", key=UNIQUE, tenant="acme")] * 6)
+        else:
+            children.append(context.delivery_id)
+
+    parent = app.enqueue("job", key=1).delivery_id
+    drain(app)
+    assert looping(app) == {}
+    assert parent in app.operations.timeline(children[0])[0].text
+    scoped = app.ledger.read_sync(lambda tx: timeline.timeline(tx, timeline.find(tx, children[0]), counted=False))
+    assert parent not in repr(scoped)
+
+
+def test_changing_payloads_need_a_longer_chain() -> None:
+    links = [Link((n + 1).to_bytes(16), n.to_bytes(16), "page", bytes([n])) for n in range(ANY_PAYLOAD)]
+    assert list(loops(links[1:])) == []
+    assert [found[:2] for found in loops(links)] == [("page", ANY_PAYLOAD)]
