@@ -47,8 +47,8 @@ def redriven(*selection: str) -> str:
     """Bring back what a selection names, with a worker that runs in between; the report."""
     released = run("replay", *selection, "--reason", "mended", "--rate", "100/s", "--yes", "--wait", "0s", "-o", "json")
     assert released.code == 8, released.err
-    assert f"redrive release watch {released.json['id']}" in ok("up", "--until-idle").err
-    return ok("release", "watch", released.json["id"], "--wait", "10s").out
+    ok("up", "--until-idle")
+    return ok("release", "report", released.json["id"]).out
 
 
 @pytest.mark.promise("recovery-whole")

@@ -25,6 +25,7 @@ from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
 from redrive.ledger.queries.criteria import AuditFilter, DeadFilter, DeliveryFilter
 from redrive.ledger.tables.retention import RetentionRules
+from redrive.recovery import obstacles
 from redrive.recovery.plans import Pacing
 from redrive.recovery.preview import Selection
 from redrive.recovery.resend import Resend
@@ -274,6 +275,25 @@ def test_blocked_destination_is_named_and_does_not_stall_the_others(here: Night,
     here.desk.pass_time(HOUR)
     here.release()
     assert here.app.plans.show(plan).delivered == 24
+
+
+def test_replay_passes_more_blocked_items_than_one_step_reads(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(obstacles, "_PAGE", 2)
+    monkeypatch.setattr(obstacles, "_PAGES", 1)
+    here.destination("bank", "zoe")
+    for count, tenant in ((9, "acme"), (1, "zoe")):
+        here.publish(count, tenant)
+        here.work(INVALID)
+    plan, releases = start(here, Selection()), here.app.releases
+    here.app.destinations.disable("crm", tenant="acme", reason="down")
+    releases.step(plan)
+    here.app.destinations.reconcile()
+    for _ in range(5):
+        releases.step(plan)
+        here.work()
+    assert states(here, tenant="zoe") == ["delivered"]
+    assert [one.code for one in releases.obstacles(plan)] == ["disabled"]
+    assert [releases.advance(), releases.advance()] == [True, False]
 
 
 @sqlite_only
