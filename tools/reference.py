@@ -32,12 +32,21 @@ from redrive.domain.policy import Policy
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGES = ("configuration.md", "cli.md", "python-api.md", "errors.md")
-PACKAGES = ("redrive", "redrive.receiver", "redrive.testing", "redrive.client", "redrive.console", "redrive.api")
+PACKAGES = (
+    "redrive",
+    "redrive.receiver",
+    "redrive.testing",
+    "redrive.client",
+    "redrive.console",
+    "redrive.api",
+    "redrive.contrib.sentry",
+)
 BLOCK = re.compile(r"(<!-- generated: (\w+) ?(\S*) -->\n).*?(<!-- end -->)", re.DOTALL)
 MISSING = "(no description)"
 INTERNAL = {
     "AddressPolicy": "check_target judge",
     "Api": "answer",
+    "Hooks": "registered",
     "Audit": "lately refuse",
     "BreakerRules": "open_for window_start",
     "Cleaning": "close serve_schedules target",

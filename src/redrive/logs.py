@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple
 from redrive.domain.delivery import Lease
 from redrive.domain.identity import to_text
 from redrive.errors import RedriveError
+from redrive.process.running_job import running_job
 
 
 class Attempt(NamedTuple):
@@ -42,6 +43,15 @@ def begin(lease: Lease) -> None:
     _ATTEMPT.set(
         Attempt(lease.delivery_id, lease.handler, lease.tenant, lease.destination, lease.generation, lease.attempt)
     )
+
+
+class ContextFilter(logging.Filter):
+    """A handler filter that provides ``%(delivery_id)s`` for custom log formats. Its value is ``-`` outside a job."""
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        """Add the attribute and accept the record."""
+        record.delivery_id = "-" if (job := running_job()) is None else job.delivery_id
+        return True
 
 
 class JsonFormatter(logging.Formatter):

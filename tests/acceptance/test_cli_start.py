@@ -302,7 +302,7 @@ def test_an_empty_answer_is_exit_0_and_stdout_is_pure(arguments: list[str]) -> N
 def test_interrupt_is_130(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     from redrive.cli import session
 
-    def interrupted(self: object) -> None:
+    def interrupted(self: object, *, handlers: bool = False) -> None:
         raise KeyboardInterrupt
 
     monkeypatch.setattr(session.Session, "app", interrupted)
@@ -313,7 +313,7 @@ def test_interrupt_is_130(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None
 def test_a_defect_is_one_sentence(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     from redrive.cli import session
 
-    def broken(self: object) -> None:
+    def broken(self: object, *, handlers: bool = False) -> None:
         raise ZeroDivisionError("whsec_whatever was in it")
 
     monkeypatch.setattr(session.Session, "app", broken)

@@ -51,6 +51,8 @@ VALUES: dict[str, list[tuple[str, Any]]] = {
     "public_url": [(f"HTTPS://Ops.example.com:443/{c}/", f"https://ops.example.com/{c}") for c in "ABcde"],
     "trusted_proxies": [(f"10.{n}.0.0/16,::1", (f"10.{n}.0.0/16", "::1/128")) for n in range(5)],
     "sign_in_link": [("false", False), ("true", True), ("false", False), ("true", True), ("false", False)],
+    "handler": [(f"{c},x.*", (c, "x.*")) for c in "abcde"],
+    "exclude_handler": [(f"{c},x.*", (c, "x.*")) for c in "abcde"],
     "log_format": [(form, form) for form in ("json", "text", "json", "text", "json")],
     "actor": [(f"{c}@host", f"{c}@host") for c in "abcde"],
 }

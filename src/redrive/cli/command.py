@@ -95,6 +95,18 @@ SETTINGS: Final[Mapping[str, Any]] = {
         "(default: 0.25)",
         metavar="N",
     ),
+    "handler": _setting(
+        list[str] | None,
+        "--handler",
+        text="Run only this handler, or those that match a pattern such as 'reports.*'; repeatable (default: all)",
+        metavar="NAME",
+    ),
+    "exclude_handler": _setting(
+        list[str] | None,
+        "--exclude-handler",
+        text="Do not run this handler, or those that match a pattern; repeatable (default: none)",
+        metavar="NAME",
+    ),
     "processes": _setting(str | None, "--processes", text="Number of worker processes (default: 1)", metavar="N"),
     "max_payload": _setting(str | None, "--max-payload", text="Maximum payload size (default: 1MiB)", metavar="SIZE"),
     "allowed_private": _setting(

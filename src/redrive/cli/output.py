@@ -22,6 +22,7 @@ from redrive.ledger.records import Count
 from redrive.ledger.times import ago as ago
 from redrive.ledger.times import utc as utc
 from redrive.logs import JsonFormatter
+from redrive.process.running_job import running_job
 
 _UNPRINTABLE: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 _STYLES: Final = {
@@ -95,7 +96,9 @@ class TextFormatter(logging.Formatter):
     """A log formatter that stops names and exceptions from injecting terminal escapes or forging log lines."""
 
     def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802 - overrides the base class
-        """Format the message as one escaped line."""
+        """Format the message as one escaped line that names the running job."""
+        if (job := running_job()) is not None and job.delivery_id not in record.message:
+            record = logging.makeLogRecord({**vars(record), "message": f"{job.delivery_id}: {record.message}"})
         return safe(super().formatMessage(record))
 
     def formatException(self, ei: Any) -> str:  # noqa: N802
@@ -268,11 +271,14 @@ class Output:
         level = {-1: logging.ERROR, 0: logging.WARNING, 1: logging.INFO}.get(self.verbosity, logging.DEBUG)
         if not self.is_table and self.verbosity < 1:
             level = logging.CRITICAL
-        handler = self._handler("%(asctime)s.%(msecs)03dZ %(levelname)s %(name)s: %(message)s", "%Y-%m-%dT%H:%M:%S")
         log = logging.getLogger("redrive")
-        log.handlers[:] = [handler]
+        log.handlers[:] = [self.log_handler()]
         log.setLevel(level)
         log.propagate = False
+
+    def log_handler(self) -> logging.Handler:
+        """Create a handler that writes to stderr in the current log format."""
+        return self._handler("%(asctime)s.%(msecs)03dZ %(levelname)s %(name)s: %(message)s", "%Y-%m-%dT%H:%M:%S")
 
     def log_as(self, form: str) -> None:
         """Set the format of logs and other stderr messages: ``text``, or ``json`` for one object per line."""

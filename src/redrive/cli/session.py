@@ -185,6 +185,8 @@ class Session:
         except (Exception, SystemExit) as exc:
             place = traceback.extract_tb(exc.__traceback__)[-1]
             at = f"{Path(place.filename).name}:{place.lineno}"
+            if isinstance(exc, SyntaxError) and exc.filename:
+                at = f"{Path(exc.filename).name}:{exc.lineno}"
             raise ConfigError(
                 f"{where}: importing it raised {type(exc).__name__} at {at}",
                 param="app",

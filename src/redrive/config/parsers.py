@@ -138,6 +138,13 @@ def _networks(raw: Any, text: bool) -> tuple[str, ...]:
     return tuple(items)
 
 
+def _handler_patterns(raw: Any, text: bool) -> tuple[str, ...]:
+    patterns = [_text(item) for item in _many(raw, text)]
+    if raw and not patterns:  # an unset shell variable must not select every handler
+        raise Expected("at least one handler name")
+    return WorkerSettings(handlers=patterns).handlers
+
+
 def _ports(raw: Any, text: bool) -> tuple[int, ...]:
     items = sorted({_integer(item, text) for item in _many(raw, text)})
     AddressPolicy.build(allowed_ports=items)
@@ -226,5 +233,7 @@ READERS: Final[Mapping[str, Callable[[Any, bool], Any]]] = {
     "public_url": _public_url,
     "trusted_proxies": _proxies,
     "sign_in_link": _boolean,
+    "handler": _handler_patterns,
+    "exclude_handler": _handler_patterns,
     "log_format": _log_format,
 }

@@ -131,6 +131,8 @@ class Settings:
         sign_in_link: Print an admin sign-in link when ``redrive up`` starts. Turn this off if the output is logged.
         log_format: Format of worker logs: ``text`` or ``json``.
         mechanism: How idle workers learn of due deliveries: ``database``, or the URL of a Redis, RabbitMQ or SQS queue.
+        handler: Names or patterns, such as ``reports.*``, of the only handlers that a worker runs. If empty, all run.
+        exclude_handler: Names or patterns of handlers that a worker does not run.
         origins: The source of each explicitly set value.
     """
 
@@ -167,6 +169,8 @@ class Settings:
     public_url: str | None = field(default=None, kw_only=True)
     trusted_proxies: tuple[str, ...] | None = field(default=None, kw_only=True)
     sign_in_link: bool = field(default=True, kw_only=True)
+    handler: tuple[str, ...] = field(default=(), kw_only=True)
+    exclude_handler: tuple[str, ...] = field(default=(), kw_only=True)
     origins: Mapping[str, str] = field(default_factory=dict, compare=False)
 
     def origin(self, name: str) -> str:
@@ -239,6 +243,8 @@ _WORKER: Final = {
     "drain": "drain_s",
     "threads": "threads",
     "solo_children": "solo_children",
+    "handler": "handlers",
+    "exclude_handler": "exclude_handlers",
     "retry_share": "retry_share",
     "breaker": "breaker",
     "app_version": "app_version",

@@ -8,7 +8,7 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from types import ModuleType
@@ -27,9 +27,11 @@ from redrive.ledger.sqlite.clock import wall_us
 from redrive.process import fork
 from redrive.process.running_job import running_job
 from redrive.process.threads import call_within
+from redrive.producer.hooks import Hooks
 from redrive.producer.job_spec import JobSpec, prepare
 from redrive.producer.rejections import Rejections
 from redrive.producer.results import Job, Publication, jobs_of, publications_of
+from redrive.worker.middleware import Chain
 
 if TYPE_CHECKING:
     from redrive.domain.delivery import NewDelivery
@@ -99,6 +101,7 @@ class Producer:
         self._process_name = _process_name()
         self.producer = producer or self._process_name
         self.rejections = Rejections()
+        self._hooks = Hooks()
         self._known_handlers = handlers
         self._clock = clock
         self._ledger: Ledger | None = None
@@ -128,6 +131,11 @@ class Producer:
         other = copy.copy(self)
         other.path, other.producer = check_slug(path, "path"), check_label(producer, "producer")
         return other
+
+    @property
+    def hooks(self) -> Hooks:
+        """Decorators that register middleware and hooks."""
+        return self._hooks
 
     # Opening and closing.
 
@@ -206,6 +214,14 @@ class Producer:
         self.close()
 
     # Enqueue.
+
+    @contextlib.contextmanager
+    def _enqueue_middleware(self, specs: list[JobSpec]) -> Iterator[Chain]:
+        count = len(specs)
+        with Chain(self._hooks.registered.enqueue, specs) as chain:
+            if len(specs) != count:
+                raise ConfigError("enqueue middleware cannot add or remove jobs", hint="raise to reject the call")
+            yield chain
 
     def enqueue(
         self,
@@ -291,6 +307,13 @@ class Producer:
         Returns:
             One result per job, in order.
         """
+        if not self._hooks.registered.enqueue:
+            return self._enqueue(specs, allow_unknown, connection)
+        with self._enqueue_middleware(batch := list(specs)) as chain:
+            jobs = chain.result = self._enqueue(batch, allow_unknown, connection)
+        return jobs
+
+    def _enqueue(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
         order = self._job_order(specs, allow_unknown, connection)
         return jobs_of(order.items, self._take(order, connection))
 
@@ -308,6 +331,13 @@ class Producer:
         self, specs: Iterable[JobSpec], *, connection: Any = None, allow_unknown: bool = False
     ) -> list[Job]:
         """Enqueue several jobs atomically without blocking the event loop. See :meth:`enqueue_many`."""
+        if not self._hooks.registered.enqueue:
+            return await self._enqueue_async(specs, allow_unknown, connection)
+        with self._enqueue_middleware(batch := list(specs)) as chain:
+            jobs = chain.result = await self._enqueue_async(batch, allow_unknown, connection)
+        return jobs
+
+    async def _enqueue_async(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
         order = self._job_order(specs, allow_unknown, connection)
         return jobs_of(order.items, await self._take_async(order, connection))
 

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from redrive.ledger.tables.retention import RetentionRules
     from redrive.operations.limits import Limits
     from redrive.operations.operator_api import Operations
+    from redrive.producer.hooks import Hooks
     from redrive.producer.results import Job, Publication
     from redrive.recovery.releases import Releases
     from redrive.webhooks.destinations import Destinations
@@ -55,6 +56,8 @@ class Application(Protocol):
     def confirms(self) -> Mapping[str, Confirm]: ...
     @property
     def destinations(self) -> Destinations: ...
+    @property
+    def hooks(self) -> Hooks: ...
     @property
     def job_handlers(self) -> Mapping[str, JobHandler]: ...
     @property

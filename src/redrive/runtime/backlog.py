@@ -33,8 +33,9 @@ class Rest(Record):
 def rest(app: Application, next_due_at: int | None, kept: Count) -> Rest:
     """Build the result of a burst run, taking upcoming schedules into account."""
     now = app.ledger.estimate()
-    if app.known_schedules:
-        coming = app.ledger.read_sync(lambda tx: schedules.next_at(tx, now, app.known_schedules))
+    runs = app.worker_settings.runs
+    if own := {name: one for name, one in app.known_schedules.items() if runs(one.handler)}:
+        coming = app.ledger.read_sync(lambda tx: schedules.next_at(tx, now, own))
         next_due_at = min((at for at in (next_due_at, coming) if at is not None), default=None)
     left = None if next_due_at is None else max(0, next_due_at - now)
     return Rest(next_due_at, left, due_elsewhere(app), kept)
@@ -58,9 +59,10 @@ def is_idle(app: Application) -> bool:
 
 
 def routes_of(app: Application) -> list[fleet.Route]:
-    """Return the ``(handler, envelope version)`` pairs that this application can run."""
+    """Return the ``(handler, envelope version)`` pairs that this application's workers run."""
     routes = [(job.name, version) for job in app.job_handlers.values() for version in sorted(job.envelope_versions)]
-    return [*routes, (WebhookHandler.name, CURRENT)]
+    runs = app.worker_settings.runs
+    return [route for route in (*routes, (WebhookHandler.name, CURRENT)) if runs(route[0])]
 
 
 def next_due(app: Application) -> Rest:

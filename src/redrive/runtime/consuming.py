@@ -28,7 +28,7 @@ _FINISH_S: Final = 2.0
 
 
 class Consumers:
-    """The consumers of the queues whose handlers the application has.
+    """The consumers of the queues whose handlers the worker runs.
 
     ``bounded`` means that the worker exits when idle. ``more`` is its other check for work before it exits.
     """
@@ -46,7 +46,9 @@ class Consumers:
         self._consumers = [
             self._consumer(app, queue, app.job_handlers[queue.consume], _BOUNDED_WAIT_S if bounded else _WAIT_S)
             for queue in queues
-            if queue.consume is not None and queue.consume in app.job_handlers
+            if queue.consume is not None
+            and queue.consume in app.job_handlers
+            and app.worker_settings.runs(queue.consume)
         ]
 
     def _consumer(self, app: Application, queue: QueueSettings, handler: JobHandler, wait_s: float) -> Consumer:

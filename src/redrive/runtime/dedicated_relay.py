@@ -13,9 +13,11 @@ from redrive.ledger.migrate import check_running
 from redrive.process.threads import to_daemon_thread
 from redrive.queues.broker import Broker
 from redrive.queues.url import DATABASE
-from redrive.runtime.periodic import check_schedules, schedules_retention, shared_jobs
+from redrive.runtime.hook_runner import HookRunner
+from redrive.runtime.periodic import check_schedules, shared_jobs
 from redrive.runtime.relay_role import RelayRole
 from redrive.runtime.runner import SCHEDULE_S, enable_logs, prepare_ledger, run_loop, scheduler_of
+from redrive.runtime.selection import select_handlers
 from redrive.webhooks.disabling import Disabling
 from redrive.worker.children import STOP_SIGNALS
 from redrive.worker.closer import Closer
@@ -55,8 +57,7 @@ async def relay(app: Application, stop: asyncio.Event) -> None:
             hint="set mechanism to a Redis, RabbitMQ or SQS URL, or run redrive worker, which needs no relay",
         )
     enable_logs()
-    if schedules_retention(app):
-        app.cleaning.serve_schedules()
+    select_handlers(app)
     check_schedules(app)
     broker = Broker(app.mechanism, app.environment)
     try:
@@ -66,7 +67,8 @@ async def relay(app: Application, stop: asyncio.Event) -> None:
         name, version = f"wrk_{secrets.token_hex(8)}_relay", app.worker_settings.app_version
         number = await registered(partial(app.ledger.register_worker, name, (), grants, 0, version), stop, app.random)
         if number is not None:
-            await _serve(app, RelayRole(app, broker), number, stop)
+            async with HookRunner(app).running(stop):
+                await _serve(app, RelayRole(app, broker), number, stop)
     finally:
         await broker.close()
 

@@ -286,7 +286,11 @@ def children_of(
     if command is not None:
         return SoloChildren(lambda fd: [*command, "--parent-pipe", str(fd)], settings.children, told=told)
     jobs = app.job_handlers.values()
-    homes = {str(getattr(job.function, "__module__", "")) for job in jobs} & sys.modules.keys()
+    hooks = app.hooks.registered
+    functions = (
+        [job.function for job in jobs] + hooks.enqueue + hooks.job + hooks.dead_letter + hooks.start + hooks.stop
+    )
+    homes = {str(getattr(function, "__module__", "")) for function in functions} & sys.modules.keys()
     if settings.solo_app is None:
         found = spec_of(app)
     else:

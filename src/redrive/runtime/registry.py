@@ -272,7 +272,7 @@ class HandlerRegistry(Producer):
     @property
     def worker_settings(self) -> WorkerSettings:
         """The settings for this application's workers."""
-        is_threaded = any(not job.is_async for job in self._handlers.values())
+        is_threaded = any(not job.is_async and self._worker.runs(job.name) for job in self._handlers.values())
         return self._worker.for_threads() if is_threaded else self._worker
 
     @worker_settings.setter

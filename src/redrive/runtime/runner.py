@@ -36,7 +36,9 @@ from redrive.runtime.backlog import Rest as Rest  # re-exported for compatibilit
 from redrive.runtime.backlog import kept_back, rest
 from redrive.runtime.consuming import Consumers
 from redrive.runtime.gc_tuning import collected_less_often
-from redrive.runtime.periodic import background_jobs, check_schedules, finishing_replays, schedules_retention
+from redrive.runtime.hook_runner import HookRunner
+from redrive.runtime.periodic import background_jobs, check_schedules, finishing_replays
+from redrive.runtime.selection import select_handlers
 from redrive.runtime.supervisor import LEAVE_S, end_within
 from redrive.runtime.ticket_worker import TicketWorker
 from redrive.scheduling.scheduler import Scheduler
@@ -48,6 +50,7 @@ from redrive.worker.children import STOP_SIGNALS, original_signals, restore_sign
 from redrive.worker.engine import Worker
 from redrive.worker.loop_watchdog import UNBOUNDED_S
 from redrive.worker.maintenance import Job, Maintenance, in_thread
+from redrive.worker.middleware import with_middleware
 from redrive.worker.registration import unless
 
 if TYPE_CHECKING:
@@ -193,13 +196,30 @@ async def work(
         LedgerVersion: A newer release applied a breaking migration. The worker drains first.
     """
     enable_logs()
-    if schedules_retention(app):
-        app.cleaning.serve_schedules()
+    select_handlers(app)
     linger_s = _linger_s(linger, until_idle=until_idle, burst=burst)
     if solo is None:
         alone.check_no_child()
     elif not burst:
         linger_s = alone.IDLE_S
+    hooks = HookRunner(app)
+    async with hooks.running(stop or asyncio.Event()):
+        if stop is not None and stop.is_set():
+            return None  # the start hooks may not have finished
+        return await _work(app, hooks, until_idle, burst, linger_s, stop, solo, solo_command)
+
+
+async def _work(
+    app: Application,
+    hooks: HookRunner,
+    until_idle: bool,
+    burst: bool,
+    linger_s: float,
+    stop: asyncio.Event | None,
+    solo: int | None,
+    solo_command: Sequence[str] | None,
+) -> Rest | None:
+    """Assemble and run the worker. It enqueues the runs of every schedule, including those of other pools."""
     ledger = app.ledger
     loop = asyncio.get_running_loop()
     if solo is None:
@@ -221,16 +241,18 @@ async def work(
     rules = app.worker_settings.breaker
     disabling = Disabling(ledger, app.destinations, app.tell, after_us=rules.disable_us, probe_us=rules.probe_us)
     async with _sender() as sender, open_outboxes(app.queues.values()) as outboxes:
-        handlers: dict[str, Handler] = {**app.job_handlers, **outboxes}
+        wrapped = {name: with_middleware(job, app.hooks.registered.job) for name, job in app.job_handlers.items()}
+        handlers: dict[str, Handler] = {**wrapped, **outboxes}
         handlers[WebhookHandler.name] = _webhook_handler(app, catalog, sender, disabling)
         scheduler = scheduler_of(app, lambda: worker.number) if solo is None and app.known_schedules else None
         look = None if scheduler is None else partial(to_daemon_thread, scheduler.look)
         more = finishing_replays(app, look) if until_idle and solo is None else look
+        more = partial(hooks.has_more, more)
         consumers = Consumers(app, app.queues.values() if solo is None else (), more, bounded=burst or until_idle)
         worker = Worker(
             ledger,
             mechanism,
-            handlers,
+            {name: handler for name, handler in handlers.items() if settings.runs(name)},
             name=f"wrk_{secrets.token_hex(8)}" + ("" if solo is None else "_solo"),
             settings=settings,
             random=app.random,

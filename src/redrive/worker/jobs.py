@@ -131,6 +131,11 @@ class JobHandler:
         return self.decoders.versions
 
     @property
+    def mapped_exceptions(self) -> tuple[type[BaseException], ...]:
+        """The exception types for which the application has declared an outcome."""
+        return tuple(self._outcomes)
+
+    @property
     def grant(self) -> Grant:
         """The settings that a worker stores in the ledger when it starts."""
         return Grant(self.name, self.write_version, self.policy, self.idempotent)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from fnmatch import fnmatchcase
 from typing import Final
 
 from redrive.domain.breaker import BreakerRules
@@ -45,6 +47,8 @@ class WorkerSettings:
         spare_slots: Extra slots for other destinations when slow ones occupy all regular slots. Defaults to a fifth of
             ``slots``, or 0 with a single slot. Unless you set this, at most ``slots`` job handlers run at once.
         app_version: Your application's version, recorded so that failures can be traced to a deploy.
+        handlers: Names or patterns, such as ``reports.*``, of the only handlers to run. By default all handlers run.
+        exclude_handlers: Names or patterns of handlers that this worker does not run.
 
     Raises:
         ConfigError: A value is out of range.
@@ -62,6 +66,8 @@ class WorkerSettings:
     breaker: BreakerRules
     spare_slots: int | None
     app_version: str | None
+    handlers: tuple[str, ...]
+    exclude_handlers: tuple[str, ...]
 
     def __init__(
         self,
@@ -77,6 +83,8 @@ class WorkerSettings:
         breaker: BreakerRules = BreakerRules(),  # noqa: B008 - it is frozen
         spare_slots: int | None = None,
         app_version: str | None = None,
+        handlers: Sequence[str] = (),
+        exclude_handlers: Sequence[str] = (),
     ) -> None:
         put = object.__setattr__  # the dataclass is frozen
         put(self, "slots", slots)
@@ -91,6 +99,9 @@ class WorkerSettings:
         put(self, "breaker", breaker)
         put(self, "spare_slots", spare_slots)
         put(self, "app_version", None if app_version is None else check_label(app_version, "app_version"))
+        for name, patterns in (("handlers", handlers), ("exclude_handlers", exclude_handlers)):
+            listed = (patterns,) if isinstance(patterns, str) else patterns
+            put(self, name, tuple(check_label(pattern, name) for pattern in listed))
         self._check()
 
     def _check(self) -> None:
@@ -112,6 +123,11 @@ class WorkerSettings:
             raise ConfigError("worker threads must be 1 to 10000, or unset for one per slot", param="threads")
         if not 0 <= self.retry_share <= 1:
             raise ConfigError("worker retry share must be 0 to 1", param="retry_share")
+
+    def runs(self, handler: str) -> bool:
+        """Return whether ``handlers`` and ``exclude_handlers`` select the handler with this name."""
+        is_included = not self.handlers or any(fnmatchcase(handler, pattern) for pattern in self.handlers)
+        return is_included and not any(fnmatchcase(handler, pattern) for pattern in self.exclude_handlers)
 
     def for_threads(self) -> WorkerSettings:
         """Return these settings with the default slot count for sync handlers, unless slots or threads are set."""

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from redrive.app import Redrive
     from redrive.runtime.backlog import Rest
 
+_SELECTION: Final = ("handler", "exclude_handler")
 _WORKER: Final = (
     "app_version",
     "mechanism",
@@ -42,6 +43,7 @@ _WORKER: Final = (
     "allow_http",
     "retention",
     "log_format",
+    *_SELECTION,
 )
 _SERVER: Final = ("console", "public_url", "trusted_proxies", "sign_in_link")
 UntilIdle = Annotated[
@@ -54,6 +56,10 @@ Linger = Annotated[
         "--linger", help="With --burst, how long to wait for new work before exiting (default: 0s)", metavar="TIME"
     ),
 ]
+Reload = Annotated[
+    bool, typer.Option("--reload", help="Restart when a Python or configuration file changes; for development")
+]
+ReloaderPipe = Annotated[int | None, typer.Option("--reloader-pipe", hidden=True)]
 Solo = Annotated[bool, typer.Option("--solo", hidden=True)]
 ParentPipe = Annotated[int | None, typer.Option("--parent-pipe", hidden=True)]
 
@@ -65,10 +71,14 @@ def register(app: typer.Typer) -> None:
     default(group, settings=(*_WORKER, "processes"))(worker)
     command(group, "list")(list_)
     app.add_typer(group, name="worker")
-    command(app, "relay", settings=("mechanism", "slots", "lease", "reap", "retention", "log_format"))(relay)
+    command(app, "relay", settings=("mechanism", "slots", "lease", "reap", "retention", "log_format", *_SELECTION))(
+        relay
+    )
 
 
-def up(session: Session, until_idle: UntilIdle = False) -> int | None:
+def up(
+    session: Session, until_idle: UntilIdle = False, reload: Reload = False, reloader_pipe: ReloaderPipe = None
+) -> int | None:
     """Run a worker and the web console in one process.
 
     Logs unsuccessful attempts to stderr and prints a summary on exit. Ctrl-C shuts down gracefully.
@@ -78,6 +88,9 @@ def up(session: Session, until_idle: UntilIdle = False) -> int | None:
     from redrive.cli.console import served
 
     session.out.log_as(session.settings.log_format)
+    if reload:
+        return _reload(session, "up", exits=until_idle)
+    _stop_with(session, reloader_pipe)
     with session.out.attempts_told():
         return _work(session, "up", until_idle, beside=contextlib.nullcontext() if until_idle else served(session))
 
@@ -89,6 +102,8 @@ def worker(
     linger: Linger = None,
     parent_pipe: ParentPipe = None,
     solo: Solo = False,
+    reload: Reload = False,
+    reloader_pipe: ReloaderPipe = None,
 ) -> int | None:
     """Run workers, or list the running ones.
 
@@ -106,11 +121,10 @@ def worker(
         raise InvalidInput("--linger requires --burst", param="linger", hint="add --burst, or remove --linger")
     session.out.log_as(session.settings.log_format)
     stays = None if not burst else duration_us("0" if linger is None else linger, "linger") / 1e6
+    if reload:
+        return _reload(session, "worker", exits=until_idle or burst)
+    _stop_with(session, reloader_pipe if parent_pipe is None else parent_pipe)
     if parent_pipe is not None:
-        from redrive.runtime.supervisor import stop_with_parent
-
-        # Watch the parent from now on. The drain time is read lazily, because the application is imported later.
-        stop_with_parent(parent_pipe, lambda: session.drain_s)
         if solo:
             from redrive.runtime.isolation import be_a_child
 
@@ -135,8 +149,35 @@ def relay(session: Session) -> int | None:
     session.out.log_as(session.settings.log_format)
     app = session.app(handlers=True)
     session.out.note(f"redrive relay: {app.ledger.where} ({app.environment}), mechanism {redacted(app.mechanism)}")
-    run(app)
+    with _application_logs(session, app):
+        run(app)
     return 0
+
+
+def _stop_with(session: Session, pipe: int | None) -> None:
+    """Drain when the parent closes ``pipe``. The drain time is read lazily, after the application is imported."""
+    from redrive.runtime.supervisor import stop_with_parent
+
+    if pipe is not None:
+        stop_with_parent(pipe, lambda: session.drain_s)
+
+
+def _reload(session: Session, name: str, *, exits: bool) -> int:
+    from redrive.runtime.reloader import run_with_reload
+
+    if exits:
+        raise InvalidInput("--reload cannot be combined with --until-idle or --burst", param="reload")
+    arguments = _command_line(session, name)
+    config = session.config or os.environ.get("REDRIVE_CONFIG")
+    return run_with_reload(lambda fd: [*arguments, "--reloader-pipe", str(fd)], config, session.out.tell)
+
+
+def _application_logs(session: Session, app: Redrive) -> contextlib.AbstractContextManager[None]:
+    from redrive.cli.app_logs import application_logs
+    from redrive.worker.error_details import package_of
+
+    home = (session.settings.app or "").partition(":")[0].partition(".")[0]
+    return application_logs(session.out, [home, *(package_of(job.function) for job in app.job_handlers.values())])
 
 
 def _work(
@@ -160,7 +201,7 @@ def _work(
         from redrive.runtime.isolation import BURST_IDLE_S
 
         command = [*child_arguments(session, False, None if linger_s is None else BURST_IDLE_S), "--solo"]
-    with beside or contextlib.nullcontext():
+    with _application_logs(session, app), beside or contextlib.nullcontext():
         rest = run(
             app,
             until_idle=until_idle,
@@ -228,8 +269,10 @@ def next_due(at: int | None, us: int | None, nothing: str = "no pending deliveri
 
 
 def _summary(session: Session, app: Redrive) -> str:
+    from redrive.runtime.selection import select_handlers
+
+    handlers = ", ".join(select_handlers(app))
     settings = app.worker_settings
-    handlers = ", ".join(app.handlers)
     destinations = app.destinations.list()
     held = sum(not found.enabled for found in destinations)
     places = plural(len(destinations), "destination") + (f" ({held} disabled)" if held else "")
@@ -270,12 +313,20 @@ def _supervise(session: Session, until_idle: bool, linger_s: float | None) -> in
 
 def child_arguments(session: Session, until_idle: bool, linger_s: float | None = None) -> list[str]:
     """Build the command line of a single child worker with the same settings."""
+    mode = ["--until-idle"] if until_idle else []
+    if linger_s is not None:
+        mode += ["--burst", "--linger", f"{linger_s:.6f}"]
+    return _command_line(session, "worker", "--processes", "1", mode=mode, omit=("processes", *_SERVER))
+
+
+def _command_line(session: Session, *words: str, mode: Iterable[str] = (), omit: tuple[str, ...] = ()) -> list[str]:
+    """Build a command line with this session's settings, except those in ``omit``, and the ``mode`` options."""
     if not sys.executable:
         raise InvalidInput("cannot start worker processes because sys.executable is not set", param="processes")
     # -P keeps a module in the working directory from shadowing the redrive package.
-    arguments = [sys.executable, "-P", "-m", "redrive", "worker", "--processes", "1"]
+    arguments = [sys.executable, "-P", "-m", "redrive", *words]
     for name, value in session.flags.items():
-        if name == "processes" or name in _SERVER:
+        if name in omit:
             continue
         if isinstance(value, bool):
             arguments.append(flag_of(name) if value else "--no-" + name.replace("_", "-"))
@@ -286,10 +337,7 @@ def child_arguments(session: Session, until_idle: bool, linger_s: float | None =
         arguments += ["--config", session.config]
     if session.profile is not None:
         arguments += ["--profile", session.profile]
-    if until_idle:
-        arguments.append("--until-idle")
-    if linger_s is not None:
-        arguments += ["--burst", "--linger", f"{linger_s:.6f}"]
+    arguments += mode
     verbosity = session.out.verbosity
     arguments += ["-q"] if verbosity < 0 else ["-v"] * verbosity
     return [os.fspath(argument) for argument in arguments]

@@ -18,6 +18,7 @@ from redrive.domain.metrics import Counted
 from redrive.domain.outcome import UNCHARGED, WORKER_LOST, Category, Flag, Outcome, OutcomeKind
 from redrive.domain.policy import Policy
 from redrive.ledger.lifecycle import halt as halting
+from redrive.ledger.lifecycle.dead_letter_feed import Committed, announce
 from redrive.ledger.lifecycle.dead_letter_log import DEATHS
 from redrive.ledger.limits import adaptive_rate as pace
 from redrive.ledger.limits import gates, pauses
@@ -269,7 +270,7 @@ def bury(
     ambiguous: bool,
     error: str | None = None,
 ) -> None:
-    """Insert a dead letter for the current generation, and log it after the commit."""
+    """Insert a dead letter for the current generation, and log and announce it after the commit."""
     attempts, first_at, last_at, delivery_id = tx.rows(sql("attempt_span"), (seq, row.generation))[0]
     tx.post(
         sql("dead_letter_insert"),
@@ -296,6 +297,7 @@ def bury(
         return  # the import reports its totals
     last = category if error is None else f"{category} ({error})"
     tx.after_commit.append(partial(DEATHS.tell, delivery_id, row.handler, cause, last))
+    tx.after_commit.append(partial(announce, Committed(delivery_id, row.generation, now)))
 
 
 def end_waiting(tx: Tx, seq: int, row: StateRow, disposition: Disposition, category: str, *, ambiguous: bool) -> None:

@@ -1,0 +1,92 @@
+"""Reports job exceptions and dead letters to Sentry. Requires version 2 or 3 of ``sentry-sdk``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, Final
+
+import sentry_sdk
+from sentry_sdk.scope import add_global_event_processor
+from sentry_sdk.utils import current_stacktrace
+
+from redrive.domain.signals import Signal
+from redrive.worker.context import HANDLER, Context
+
+if TYPE_CHECKING:
+    from redrive.app import Redrive
+    from redrive.ledger.records import DeadLetterView
+
+__all__ = ["instrument"]
+
+_ATTEMPT_FIELDS: Final = ("attempt", "max_attempts", "generation", "destination")
+_LETTER_FIELDS: Final = ("cause", "category", "attempts", "generation", "destination", "ambiguous", "last_location")
+
+
+def instrument(app: Redrive, *, report_retries: bool = True, send_payloads: bool = False) -> None:
+    """Report an application's job exceptions and dead letters. Call this once, before or after ``sentry_sdk.init``.
+
+    Args:
+        app: The application.
+        report_retries: Report the exception of every attempt. If false, report only that of a job's last attempt.
+        send_payloads: Include the job's payload and local variables in events. Off by default.
+    """
+    app.hooks.around_job(_JobReporter(app, report_retries, send_payloads).around_job)
+    app.hooks.on_dead_letter(_report_dead_letter)
+    app.hooks.on_worker_stop(sentry_sdk.flush)
+
+
+@dataclass(frozen=True)
+class _JobReporter:
+    app: Redrive = field(repr=False)
+    report_retries: bool
+    send_payloads: bool
+
+    def around_job(self, context: Context, payload: Any) -> Iterator[None]:
+        with sentry_sdk.isolation_scope() as scope:
+            _identify(scope, context.handler, context.tenant, context.delivery_id)
+            details = {name: getattr(context, name) for name in _ATTEMPT_FIELDS}
+            scope.set_context("redrive", {**details, "payload": payload} if self.send_payloads else details)
+            try:
+                yield
+            except (Exception, SystemExit) as exc:
+                expected = (Signal, self.app.job_handlers[context.handler].mapped_exceptions)
+                if not isinstance(exc, expected) and (self.report_retries or context.attempt >= context.max_attempts):
+                    sentry_sdk.capture_exception(exc)
+                raise
+
+
+def _report_dead_letter(letter: DeadLetterView) -> None:
+    reason = letter.last_error or letter.category
+    with sentry_sdk.isolation_scope() as scope:
+        _identify(scope, letter.handler, letter.tenant, letter.delivery)
+        scope.set_context("redrive", {name: getattr(letter, name) for name in _LETTER_FIELDS})
+        scope.fingerprint = ["redrive-dead-letter", letter.handler, letter.cause, reason]
+        sentry_sdk.capture_message(f"Dead letter in {letter.handler}: {letter.cause} ({reason})", level="error")
+
+
+def _identify(scope: sentry_sdk.Scope, handler: str, tenant: str, delivery_id: str) -> None:
+    """Give a new scope its own trace and breadcrumbs, and tag it with the delivery."""
+    scope.clear_breadcrumbs()
+    scope.set_new_propagation_context()
+    scope.set_transaction_name(handler, source="task")
+    for name, value in (("handler", handler), ("tenant", tenant), ("delivery_id", delivery_id)):
+        scope.set_tag(f"redrive.{name}", value)
+
+
+def _remove_local_variables(event: Any, hint: object) -> Any:
+    """Remove local variables, which hold payloads, from the events of jobs and of redrive's loggers."""
+    is_ours = HANDLER.get() or str(event.get("logger")).partition(".")[0] == "redrive"
+    if is_ours and "payload" not in event.get("contexts", {}).get("redrive", {}):
+        if sentry_sdk.get_client().options["attach_stacktrace"] and not event.keys() & {"exception", "threads", "type"}:
+            # Otherwise the SDK would attach the stack, with its variables, after all processors have run.
+            event["threads"] = {"values": [{"stacktrace": current_stacktrace(), "current": True}]}
+        for kind in ("exception", "threads"):
+            for value in event.get(kind, {}).get("values", ()):
+                for frame in (value.get("stacktrace") or {}).get("frames", ()):
+                    frame.pop("vars", None)
+    return event
+
+
+# This is global because errors are also logged outside the middleware, such as those of confirm functions.
+add_global_event_processor(_remove_local_variables)

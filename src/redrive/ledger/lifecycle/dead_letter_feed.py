@@ -1,0 +1,39 @@
+"""Notifies subscribers of the dead letters that this process commits, in any ledger."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Callable, Hashable, Iterator
+from typing import Final, NamedTuple
+
+
+class Committed(NamedTuple):
+    """A reference to a new dead letter. The time distinguishes equal delivery IDs in different ledgers."""
+
+    delivery_id: bytes
+    generation: int
+    died_at: int
+
+
+_subscribers: Final[list[tuple[Hashable, Callable[[Committed], None]]]] = []
+os.register_at_fork(after_in_child=_subscribers.clear)
+
+
+@contextlib.contextmanager
+def subscribed(group: Hashable, notify: Callable[[Committed], None]) -> Iterator[None]:
+    """Subscribe for the duration of the block. Only the newest subscriber of each ``group`` is notified.
+
+    ``notify`` runs in the committing thread, so it must neither block nor raise.
+    """
+    _subscribers.append((group, notify))
+    try:
+        yield
+    finally:
+        _subscribers.remove((group, notify))
+
+
+def announce(letter: Committed) -> None:
+    """Notify the subscribers. Call this after the commit."""
+    for notify in dict(_subscribers.copy()).values():
+        notify(letter)

@@ -1,0 +1,103 @@
+"""Registration of an application's middleware and hooks."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from redrive.errors import ConfigError
+from redrive.worker.middleware import Middleware, name_of
+
+if TYPE_CHECKING:
+    from redrive.ledger.records import DeadLetterView
+    from redrive.producer.job_spec import JobSpec
+    from redrive.worker.context import Context
+
+Hook = Callable[..., object]
+EnqueueMiddleware = TypeVar("EnqueueMiddleware", bound="Callable[[list[JobSpec]], Iterator[None]]")
+JobMiddleware = TypeVar("JobMiddleware", bound="Callable[[Context, Any], Iterator[None]]")
+DeadLetterHook = TypeVar("DeadLetterHook", bound="Callable[[DeadLetterView], object]")
+WorkerHook = TypeVar("WorkerHook", bound=Callable[[], object])
+
+
+@dataclass(eq=False)
+class Registered:
+    """An application's middleware and hooks, in order of registration."""
+
+    enqueue: list[Middleware] = field(default_factory=list)
+    job: list[Middleware] = field(default_factory=list)
+    dead_letter: list[Hook] = field(default_factory=list)
+    start: list[Hook] = field(default_factory=list)
+    stop: list[Hook] = field(default_factory=list)
+
+
+class Hooks:
+    """Decorators that register middleware and hooks. Each raises ``ConfigError`` for an unusable function."""
+
+    def __init__(self) -> None:
+        self.registered = Registered()
+        """The registered functions. For use by the worker."""
+
+    def around_enqueue(self, function: EnqueueMiddleware) -> EnqueueMiddleware:
+        """Register middleware for every enqueue call.
+
+        Args:
+            function: A generator function ``(specs)`` that yields once. Before yielding, it can replace items of the
+                ``JobSpec`` list, or raise to reject the call. The ``yield`` evaluates to the list of jobs.
+        """
+        _add(self.registered.enqueue, function, "specs", yields=True)
+        return function
+
+    def around_job(self, function: JobMiddleware) -> JobMiddleware:
+        """Register middleware for every attempt of a sync or async job.
+
+        Args:
+            function: A generator function ``(context, payload)`` that yields once. The handler runs at the ``yield``.
+                An exception before it fails the attempt. After it, only a signal such as ``Retry`` changes the outcome.
+        """
+        _add(self.registered.job, function, "context", "payload", yields=True)
+        return function
+
+    def on_dead_letter(self, function: DeadLetterHook) -> DeadLetterHook:
+        """Register a function that a worker calls in the background after committing a dead letter.
+
+        Args:
+            function: A sync or async function that takes a ``DeadLetterView``. Exceptions are logged.
+        """
+        _add(self.registered.dead_letter, function, "letter")
+        return function
+
+    def on_worker_start(self, function: WorkerHook) -> WorkerHook:
+        """Register a function that each worker process calls before claiming deliveries.
+
+        Args:
+            function: A sync or async function without arguments. If it raises, the worker does not start.
+        """
+        _add(self.registered.start, function)
+        return function
+
+    def on_worker_stop(self, function: WorkerHook) -> WorkerHook:
+        """Register a function that each worker process calls after draining, in reverse order of registration.
+
+        Args:
+            function: A sync or async function without arguments. Exceptions are logged.
+        """
+        _add(self.registered.stop, function)
+        return function
+
+
+def _add(functions: list[Hook], function: Hook, *parameters: str, yields: bool = False) -> None:
+    expected = "a generator function (def, with one yield)" if yields else "a function without a yield"
+    error = ConfigError(f"{name_of(function)} must be {expected} that accepts ({', '.join(parameters)})")
+    if inspect.isgeneratorfunction(function) != yields or inspect.isasyncgenfunction(function):
+        raise error
+    try:
+        with contextlib.suppress(ValueError):  # some built-in functions have no signature
+            inspect.signature(function, follow_wrapped=False).bind(*parameters)
+    except TypeError:
+        raise error from None
+    if function not in functions:
+        functions.append(function)

@@ -1,0 +1,159 @@
+"""Calls a worker's start, stop and dead-letter hooks, outside the path that records outcomes."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import inspect
+import logging
+import math
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import TYPE_CHECKING, Final
+
+from redrive.domain.identity import to_text
+from redrive.errors import RedriveError
+from redrive.ledger.lifecycle.dead_letter_feed import Committed, subscribed
+from redrive.process.threads import to_daemon_thread
+from redrive.producer.hooks import Hook
+from redrive.worker.django import fresh_connections
+from redrive.worker.failures import Failures
+from redrive.worker.jobs import is_async
+from redrive.worker.middleware import name_of
+from redrive.worker.registration import unless
+
+if TYPE_CHECKING:
+    from redrive.ledger.records import DeadLetterView
+    from redrive.runtime.application import Application
+
+TIMEOUT_S: Final = 30.0
+"""Seconds after which a dead-letter hook is abandoned, so that later calls can proceed."""
+MAX_PENDING: Final = 100_000
+GRACE_S: Final = 2.0
+"""Minimum seconds allowed at shutdown for the pending dead-letter hooks, and for each stop hook."""
+_log = logging.getLogger("redrive.hooks")
+
+
+class HookRunner:
+    """The hooks of one worker or relay."""
+
+    def __init__(self, app: Application) -> None:
+        self._app = app
+        self._hooks = app.hooks.registered
+        self._loop = asyncio.get_running_loop()
+        self._queue: asyncio.Queue[Committed] = asyncio.Queue()
+        self._pending = 0
+        self._dropped = 0
+        self._has_run = False
+        self._drain_until = math.inf
+
+    @contextlib.asynccontextmanager
+    async def running(self, stop: asyncio.Event) -> AsyncIterator[None]:
+        """Call the start hooks, then dead-letter hooks during the block, then the stop hooks."""
+        if self._hooks.start:
+            await unless(stop, self._start())
+        stopped = asyncio.create_task(stop.wait())
+        stopped.add_done_callback(lambda _: self._time_left())
+        try:
+            async with self._dispatching() if self._hooks.dead_letter else contextlib.nullcontext():
+                yield
+        finally:
+            stopped.cancel()
+            for hook in reversed(self._hooks.stop):
+                await _call("worker stop", hook, timeout_s=self._time_left())
+
+    async def has_more(self, other: Callable[[], Awaitable[bool]] | None) -> bool:
+        """Return whether an idle worker should continue, because a hook may enqueue a job or ``other`` finds work."""
+        has_run, self._has_run = self._has_run, False
+        return has_run or self._pending > 0 or (other is not None and await other())
+
+    def _time_left(self) -> float:
+        """Return the seconds allowed for a step of the shutdown. The first call starts the drain time."""
+        now = time.monotonic()
+        self._drain_until = min(self._drain_until, now + self._app.worker_settings.drain_s)
+        return max(self._drain_until - now, GRACE_S)
+
+    async def _start(self) -> None:
+        for hook in self._hooks.start:
+            if error := await _call("worker start", hook, timeout_s=None):
+                message = f"the worker did not start because its hook {name_of(hook)} raised {type(error).__name__}"
+                raise RedriveError(message) from error
+
+    @contextlib.asynccontextmanager
+    async def _dispatching(self) -> AsyncIterator[None]:
+        dispatcher = asyncio.create_task(self._dispatch())
+        try:
+            with subscribed(self._hooks, self._notify):
+                yield
+        finally:
+            finished = asyncio.create_task(self._queue.join())
+            try:
+                await asyncio.wait({finished, dispatcher}, timeout=self._time_left(), return_when="FIRST_COMPLETED")
+            finally:
+                finished.cancel()
+                dispatcher.cancel()
+                if missed := self._pending + self._dropped:
+                    _log.error("hooks did not finish for %d dead letters; see: redrive dead list", missed)
+
+    def _notify(self, committed: Committed) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop has closed
+            self._loop.call_soon_threadsafe(self._add, committed)
+
+    def _add(self, committed: Committed) -> None:
+        if self._pending < MAX_PENDING:
+            self._pending += 1
+            self._queue.put_nowait(committed)
+            return
+        if self._dropped % MAX_PENDING == 0:
+            _log.error("skipping dead-letter hooks because %d calls are already pending", MAX_PENDING)
+        self._dropped += 1
+
+    async def _dispatch(self) -> None:
+        while True:
+            if letter := await self._read(await self._queue.get()):
+                for hook in self._hooks.dead_letter:
+                    await _call(f"{letter.delivery}: dead-letter", hook, letter, timeout_s=TIMEOUT_S)
+            self._pending -= 1
+            self._has_run = True
+            self._queue.task_done()
+
+    async def _read(self, committed: Committed) -> DeadLetterView | None:
+        """Read a dead letter, retrying during an outage. Return None if it belongs to another ledger."""
+        failures = Failures("reading a dead letter for its hooks", self._app.random)
+        while True:
+            try:
+                return await to_daemon_thread(self._find, committed)
+            except Exception as exc:
+                await asyncio.sleep(failures.failed(exc))
+
+    def _find(self, committed: Committed) -> DeadLetterView | None:
+        from redrive.ledger.queries.filters import DeadFilter
+
+        filters = DeadFilter(deliveries=[to_text("dlv", committed.delivery_id)], state=None)
+        for letter in self._app.operations.dead(filters).items:
+            if (letter.generation, letter.died_at) == (committed.generation, committed.died_at):
+                return letter
+        return None
+
+
+async def _call(kind: str, hook: Hook, *args: object, timeout_s: float | None) -> BaseException | None:
+    """Call a hook, in a thread unless it is async. Log and return its exception, if any."""
+
+    def in_thread() -> object:
+        with fresh_connections():
+            try:
+                return hook(*args)
+            except StopIteration as exc:  # a future cannot carry this exception
+                raise RuntimeError("the hook raised StopIteration") from exc
+
+    try:
+        async with asyncio.timeout(timeout_s) as limit:
+            value = hook(*args) if is_async(hook) else await to_daemon_thread(in_thread)
+            if inspect.isawaitable(value):
+                await value
+    except (Exception, SystemExit, asyncio.CancelledError) as exc:
+        if isinstance(exc, asyncio.CancelledError) and (task := asyncio.current_task()) and task.cancelling():
+            raise
+        _log.error("%s hook %s %s", kind, name_of(hook), "timed out" if limit.expired() else "raised", exc_info=exc)
+        return exc
+    return None

@@ -1,0 +1,101 @@
+"""Restarts a worker when source files change. This process never imports the application, so it survives errors."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import subprocess
+from collections.abc import Callable, Generator, Sequence
+from importlib.util import cache_from_source
+from pathlib import Path
+from typing import Final
+
+from redrive.errors import ConfigError
+from redrive.runtime.supervisor import INTERRUPTED
+from redrive.worker.children import STOP_SIGNALS
+
+_TICK_MS: Final = 100
+_IGNORED: Final = frozenset({"site-packages", "node_modules"})
+Command = Callable[[int], Sequence[str]]
+
+
+class _Child:
+    """A worker that drains when its pipe closes, which also happens if this process is killed."""
+
+    def __init__(self, command: Command) -> None:
+        reader, writer = os.pipe()
+        self.pipe = os.fdopen(writer, "wb")
+        try:
+            # Use a new session, so that Ctrl-C reaches only this process.
+            self.process = subprocess.Popen(command(reader), pass_fds=(reader,), start_new_session=True)  # noqa: S603
+        finally:
+            os.close(reader)
+
+
+def run_with_reload(command: Command, config: str | None, report: Callable[[str], None]) -> int:
+    """Run a worker until SIGTERM or SIGINT, draining and replacing it after each change. Return the exit status.
+
+    ``command`` and ``report`` are as for the supervisor. ``config`` is a configuration file to watch as well.
+    """
+    signals: list[int] = []
+    with contextlib.ExitStack() as stack:
+        for number in STOP_SIGNALS:
+            stack.callback(signal.signal, number, signal.signal(number, lambda got, frame: signals.append(got)))
+        changes = stack.enter_context(contextlib.closing(_changes(Path(config or "redrive.toml").resolve())))
+        next(changes)  # start watching before the worker reads any file
+        report(f"watching {Path.cwd()} for changes")
+        child: _Child | None = _Child(command)
+        is_outdated = False
+        for changed in changes:
+            if changed and not signals:
+                report(f"{os.path.relpath(min(changed))} changed; reloading after running attempts finish")
+                is_outdated = True
+            if child is not None:
+                if len(signals) > 1:
+                    child.process.kill()
+                if is_outdated or signals:
+                    child.pipe.close()
+                if (status := child.process.poll()) is None:
+                    continue
+                if not child.pipe.closed:
+                    report(f"the worker exited with status {status}; it restarts when a file changes")
+                    child.pipe.close()
+                child = None
+            if signals:
+                break
+            if is_outdated:
+                child, is_outdated = _Child(command), False
+    return INTERRUPTED if len(signals) > 1 else 0
+
+
+def _changes(config: Path) -> Generator[set[str], None, None]:
+    """Yield the changed Python and configuration files, or an empty set, several times a second."""
+    try:
+        import watchfiles
+    except ImportError:
+        hint = 'pip install "redrive[reload]"'
+        raise ConfigError("--reload needs the watchfiles package", param="reload", hint=hint) from None
+    root = Path.cwd()
+    paths = [root] if config.is_relative_to(root) else [root, config.parent]
+    # Filter here, because watchfiles does not yield while an ignored file, such as the ledger, keeps changing.
+    for events in watchfiles.watch(
+        *paths,
+        watch_filter=None,
+        debounce=3 * _TICK_MS,
+        rust_timeout=_TICK_MS,
+        yield_on_timeout=True,
+        ignore_permission_denied=True,
+    ):
+        changed = {path for _, path in events if Path(path) == config or _is_source(Path(path), root)}
+        for path in changed:
+            # Cached bytecode still looks valid after an edit within the same second that keeps the file's size.
+            with contextlib.suppress(OSError):
+                Path(cache_from_source(path)).unlink()
+        yield changed
+
+
+def _is_source(path: Path, root: Path) -> bool:
+    if path.suffix != ".py" or not path.is_relative_to(root):
+        return path == root / "pyproject.toml"
+    return not any(part.startswith(".") or part in _IGNORED for part in path.relative_to(root).parts)

@@ -1,0 +1,31 @@
+"""Validates the choice of handlers for a dedicated worker pool."""
+
+from __future__ import annotations
+
+import difflib
+from fnmatch import fnmatchcase
+
+from redrive.domain.handlers import WEBHOOK
+from redrive.errors import ConfigError
+from redrive.runtime.application import Application
+from redrive.runtime.periodic import schedules_retention
+
+
+def select_handlers(app: Application) -> list[str]:
+    """Register the built-in handlers that schedules need, and return the names of the handlers that workers run.
+
+    Raises:
+        ConfigError: A name or pattern matches no handler, or every handler is excluded.
+    """
+    if schedules_retention(app):
+        app.cleaning.serve_schedules()
+    settings, names = app.worker_settings, [*sorted(app.job_handlers), WEBHOOK]
+    for param, patterns in (("handler", settings.handlers), ("exclude_handler", settings.exclude_handlers)):
+        for pattern in patterns:
+            if not any(fnmatchcase(name, pattern) for name in names):
+                near = difflib.get_close_matches(pattern, names, 1)
+                hint = f"did you mean {near[0]}?" if near else f"choose from: {', '.join(names)}"
+                raise ConfigError(f"{param} {pattern!r} matches no handler of this application", param=param, hint=hint)
+    if selected := [name for name in names if settings.runs(name)]:
+        return selected
+    raise ConfigError("exclude_handler leaves no handler to run", param="exclude_handler", hint="remove an exclusion")

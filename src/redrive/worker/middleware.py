@@ -1,0 +1,114 @@
+"""Runs middleware: generator functions that yield once, around an enqueue call or a handler."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import copy
+import inspect
+import logging
+from collections.abc import Callable, Generator, Iterator, Sequence
+from concurrent.futures import Future
+from typing import Any
+
+from redrive.domain.signals import Signal
+from redrive.errors import ConfigError
+from redrive.worker.context import Context
+from redrive.worker.jobs import JobHandler
+
+Middleware = Callable[..., Any]
+_log = logging.getLogger("redrive.hooks")
+
+
+def name_of(function: object) -> str:
+    """Return a function's name for messages."""
+    return str(getattr(function, "__qualname__", type(function).__name__))
+
+
+class Chain(contextlib.ExitStack):
+    """A context manager for one call through middleware. Set :attr:`result` before leaving it.
+
+    After the call, middleware can replace its result or exception only by raising one of ``overrides``.
+    """
+
+    def __init__(
+        self, middleware: Sequence[Middleware], *args: Any, overrides: tuple[type[BaseException], ...] = ()
+    ) -> None:
+        super().__init__()
+        self.result: Any = None
+        self._overrides = overrides
+        with contextlib.ExitStack() as entered:
+            for function in middleware:
+                entered.enter_context(self._layer(function(*args)))
+            self.push(entered.pop_all())
+
+    @contextlib.contextmanager
+    def _layer(self, steps: Generator[None, Any, object]) -> Iterator[None]:
+        try:
+            next(steps)
+        except StopIteration:
+            raise ConfigError(f"middleware {name_of(steps)} returned without yielding; it must yield once") from None
+        try:
+            yield
+        except BaseException as exc:
+            self._resume(steps, exc)
+            raise
+        self._resume(steps, None)
+
+    def _resume(self, steps: Generator[None, Any, object], error: BaseException | None) -> None:
+        try:
+            if error is None:
+                steps.send(self.result)
+            else:
+                steps.throw(error)
+            _log.error("middleware %s yielded twice; it must yield once", name_of(steps))
+            steps.close()
+        except StopIteration:
+            pass
+        except (Exception, SystemExit) as exc:
+            if exc is error:
+                return
+            if isinstance(exc, self._overrides) and not isinstance(error, asyncio.CancelledError):
+                raise
+            _log.error("middleware %s raised after its yield; the outcome is unchanged", name_of(steps), exc_info=exc)
+
+
+def with_middleware(job: JobHandler, middleware: Sequence[Middleware]) -> JobHandler:
+    """Return a handler whose function runs inside ``middleware``, in the function's own thread or task."""
+    if not middleware:
+        return job
+
+    def begin(context: Context, payload: Any) -> Any:
+        with contextlib.ExitStack() as stack:
+            chain = stack.enter_context(Chain(middleware, context, payload, overrides=(Signal,)))
+            chain.result = job.function(context, payload)
+            if _is_pending(chain.result):
+                stack.pop_all()
+                return _finish(chain)
+        return chain.result
+
+    def begin_in_thread(context: Context, payload: Any) -> Any:
+        # A sync decorator can return a coroutine. Finish it on the loop, with the variables that middleware has set.
+        variables = contextvars.copy_context()
+        value = variables.run(begin, context, payload)
+
+        async def finish() -> Any:
+            return await asyncio.create_task(value, context=variables)
+
+        return finish() if _is_pending(value) else value
+
+    wrapped = copy.copy(job)
+    wrapped.function = begin if job.is_async else begin_in_thread
+    return wrapped
+
+
+def _is_pending(value: object) -> bool:
+    return isinstance(value, Future) or inspect.isawaitable(value)
+
+
+async def _finish(chain: Chain) -> Any:
+    with chain:
+        while _is_pending(value := chain.result):
+            chain.result = await (asyncio.wrap_future(value) if isinstance(value, Future) else value)
+    return chain.result

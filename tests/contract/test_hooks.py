@@ -1,0 +1,301 @@
+"""Middleware, hooks and handler selection in embedded workers."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections import Counter
+from contextvars import ContextVar
+from dataclasses import replace
+
+import pytest
+
+from redrive import ConfigError, NoOp, Permanent, Policy, Redrive, RedriveError, WorkerSettings
+from redrive.runtime import hook_runner
+
+ONCE = Policy(max_attempts=1)
+both_ledgers = pytest.mark.parametrize("app", ["sqlite", "postgres"], indirect=True)
+
+
+def create(url):
+    app = Redrive(url, worker=WorkerSettings(reap_s=0.02))
+    app.init()
+
+    @app.handler("work", policy=ONCE)
+    def work(ctx, payload):
+        if payload == "fail":
+            raise KeyError
+
+    return app
+
+
+@pytest.fixture
+def app(request, tmp_path):
+    is_postgres = getattr(request, "param", "") == "postgres"
+    with create(request.getfixturevalue("database") if is_postgres else f"sqlite:///{tmp_path}/l.db") as app:
+        yield app
+
+
+def run(*apps):
+    async def main():
+        async with asyncio.timeout(60):
+            await asyncio.gather(*(app.work(burst=True) for app in apps))
+
+    asyncio.run(main())
+
+
+def states(app):
+    return Counter(view.disposition for view in app.operations.search().items)
+
+
+@pytest.mark.parametrize("kind", ["sync", "async", "decorated"])
+def test_middleware_nests_and_shares_context_with_the_handler(app, kind):
+    variable, seen = ContextVar("variable"), []
+
+    async def coroutine(ctx, payload):
+        await asyncio.sleep(0)
+        return variable.get()
+
+    functions = {"sync": lambda *_: variable.get(), "async": coroutine, "decorated": lambda *args: coroutine(*args)}
+    app.handler("read")(functions[kind])
+
+    @app.hooks.around_job
+    def outer(ctx, payload):
+        token = variable.set(payload)
+        yield
+        variable.reset(token)
+        seen.append("reset")
+
+    @app.hooks.around_job
+    def inner(ctx, payload):
+        seen.append((variable.get(), (yield)))
+
+    app.enqueue("read", "acme", key=1)
+    run(app)
+    assert seen == [("acme", "acme"), "reset"]
+    assert states(app) == {"delivered": 1}
+
+
+@pytest.mark.promise("hooks-keep-outcomes")
+@pytest.mark.parametrize("fault", ["raises", "exits", "swallows", "yields twice"])
+def test_faulty_middleware_keeps_the_handlers_outcome(app, fault):
+    @app.hooks.around_job
+    def faulty(ctx, payload):
+        try:
+            yield
+        except KeyError:
+            pass
+        if fault == "yields twice":
+            yield
+        elif fault != "swallows":
+            raise ValueError if fault == "raises" else SystemExit
+
+    app.enqueue("work", key=1)
+    app.enqueue("work", "fail", key=2)
+    run(app)
+    assert states(app) == {"delivered": 1, "dead": 1}
+    (letter,) = app.operations.dead().items
+    assert letter.last_error == "KeyError"
+    assert letter.last_location.endswith("in work")
+
+
+def test_middleware_can_reject_a_job_or_signal_an_outcome(app):
+    @app.hooks.around_job
+    def guard(ctx, payload):
+        if payload == "forbidden":
+            raise PermissionError
+        if payload != "no yield":
+            try:
+                yield
+            except KeyError as exc:
+                raise NoOp from exc
+
+    for payload in ("forbidden", "no yield", "fail"):
+        app.enqueue("work", payload, key=payload)
+    run(app)
+    assert states(app) == {"no_op": 1, "dead": 2}
+
+
+def test_a_timeout_unwinds_middleware_and_remains_a_timeout(app):
+    unwound = []
+
+    @app.handler("slow", timeout=0.01, policy=ONCE)
+    async def slow(ctx, payload):
+        await asyncio.Event().wait()
+
+    @app.hooks.around_job
+    def skip(ctx, payload):
+        try:
+            yield
+        finally:
+            unwound.append(ctx.handler)
+            raise NoOp
+
+    app.enqueue("slow", key=1)
+    run(app)
+    assert unwound == ["slow"]
+    assert app.operations.dead().items[0].category == "handler_timeout"
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_enqueue_middleware_edits_rejects_and_observes(app, is_async):
+    seen = []
+
+    def enqueue(key):
+        return asyncio.run(app.enqueue_async("work", key=key)) if is_async else app.enqueue("work", key=key)
+
+    @app.hooks.around_enqueue
+    def assign(specs):
+        if specs[0].key == "reject":
+            raise PermissionError
+        specs[:] = [replace(spec, tenant="acme") for spec in specs if spec.key != "drop"]
+        seen.extend((yield))
+        raise ValueError
+
+    assert [enqueue("accept")] == seen
+    with pytest.raises(PermissionError):
+        enqueue("reject")
+    with pytest.raises(ConfigError):
+        enqueue("drop")
+    assert [view.tenant for view in app.operations.search().items] == ["acme"]
+
+
+def test_unusable_functions_are_refused_at_registration(app):
+    async def async_generator(ctx, payload):
+        yield
+
+    for register, function in [
+        (app.hooks.around_job, async_generator),
+        (app.hooks.around_job, lambda ctx, payload: None),
+        (app.hooks.on_dead_letter, lambda: None),
+        (app.hooks.on_worker_start, lambda: (yield)),
+        (app.hooks.on_worker_stop, None),
+    ]:
+        with pytest.raises(ConfigError):
+            register(function)
+
+
+@both_ledgers
+@pytest.mark.promise("hooks-keep-outcomes")
+def test_dead_letter_hooks_see_committed_failures_and_expiries(app):
+    seen = []
+    app.hooks.on_dead_letter(lambda letter: next(iter(())))
+
+    @app.hooks.on_dead_letter
+    async def cancelled(letter):
+        raise asyncio.CancelledError
+
+    @app.hooks.on_dead_letter
+    def compensate(letter):
+        seen.append((letter.cause, app.operations.show(letter.delivery).disposition))
+        app.enqueue("work", key=letter.delivery)
+
+    app.enqueue("work", "fail", key=1)
+    app.enqueue("absent", key=1, allow_unknown=True, policy=Policy(max_age="1ms", base=1000, cap=1000))
+    run(app)
+    assert sorted(seen) == [("age_exhausted", "dead"), ("attempts_exhausted", "dead")]
+    assert states(app) == {"dead": 2, "delivered": 2}
+
+
+@both_ledgers
+def test_a_hung_hook_blocks_neither_outcomes_nor_shutdown(app, monkeypatch, caplog):
+    monkeypatch.setattr(hook_runner, "GRACE_S", 0.01)
+    app.worker_settings = WorkerSettings(slots=1, drain_s=0.1)
+    entered, release = threading.Event(), threading.Event()
+    app.hooks.on_dead_letter(lambda letter: (entered.set(), release.wait(60)))
+    app.hooks.on_worker_stop(lambda: release.wait(60))
+
+    async def main():
+        stop = asyncio.Event()
+        worker = asyncio.create_task(app.work(stop=stop))
+        await app.enqueue_async("work", "fail", key=1)
+        assert await asyncio.to_thread(entered.wait, 20)
+        await app.enqueue_async("work", "fail", key=2)
+        await app.enqueue_async("work", key=3)
+        while states(app) != {"dead": 2, "delivered": 1}:
+            await asyncio.sleep(0.01)
+        stop.set()
+        await worker
+
+    try:
+        asyncio.run(asyncio.wait_for(main(), 25))
+    finally:
+        release.set()
+    assert (2,) in [record.args for record in caplog.records if record.name == "redrive.hooks"]
+
+
+def test_later_hooks_run_after_one_times_out(app, monkeypatch):
+    monkeypatch.setattr(hook_runner, "TIMEOUT_S", 0.01)
+    seen = asyncio.Queue()
+
+    @app.hooks.on_dead_letter
+    async def hang(letter):
+        await asyncio.Event().wait()
+
+    app.hooks.on_dead_letter(seen.put)
+    app.enqueue("work", "fail", key=1)
+    run(app)
+    assert seen.qsize() == 1
+
+
+def test_workers_sharing_a_process_report_each_dead_letter_once(app, tmp_path):
+    ours, theirs = [], []
+    with create(f"sqlite:///{tmp_path}/other.db") as other:
+        for one, seen in ((app, ours), (other, theirs)):
+            one.hooks.on_dead_letter(seen.append)
+            one.enqueue("work", "fail", key=1)
+        run(app, app, other)
+    assert (len(ours), len(theirs)) == (1, 1)
+
+
+def test_start_and_stop_hooks_surround_all_work(app):
+    seen = []
+    app.handler("last")(lambda ctx, payload: seen.append("job") or Permanent("policy"))
+    app.hooks.on_worker_start(lambda: seen.append("start"))
+    app.hooks.on_dead_letter(lambda letter: seen.append("dead"))
+    app.hooks.on_worker_stop(lambda: seen.append("stop 1"))
+    app.hooks.on_worker_stop(lambda: seen.append("stop 2") or 1 / 0)
+    app.enqueue("last", key=1)
+    run(app)
+    assert seen == ["start", "job", "dead", "stop 2", "stop 1"]
+
+
+def test_a_failing_start_hook_prevents_claims(app):
+    app.hooks.on_worker_start(lambda: 1 / 0)
+    app.enqueue("work", key=1)
+    with pytest.raises(RedriveError, match="ZeroDivisionError"):
+        run(app)
+    assert states(app) == {"waiting": 1}
+
+
+@both_ledgers
+def test_a_saturated_pool_claims_no_other_handler(app, caplog):
+    @app.handler("reports.slow")
+    async def slow(ctx, payload):
+        await asyncio.sleep(0.6)  # long enough for the worker to offer its spare slots
+
+    app.worker_settings = WorkerSettings(slots=2, handlers=["reports.*"])
+    for key in (1, 2):
+        app.enqueue("reports.slow", key=key, destination="warehouse")
+    app.enqueue("work", key=1)
+    rest = asyncio.run(app.work(burst=True))
+    assert states(app) == {"delivered": 2, "waiting": 1}
+    assert rest.due_elsewhere.count == 1
+    assert not caplog.records
+
+
+def test_a_pool_enqueues_the_scheduled_runs_of_other_pools(tmp_path):
+    now, runs = 1_800_000_030_000_000, []
+    with Redrive(f"sqlite:///{tmp_path}/l.db", clock=lambda: now) as app:
+        app.init()
+        app.handler("shared")(lambda ctx, payload: None)
+        app.schedule("hourly", every="1h", catch_up="all", overlap="allow")(lambda ctx, payload: runs.append(payload))
+        run(app)
+        app.worker_settings = WorkerSettings(exclude_handlers=["hourly"])
+        for _ in range(3):
+            now += 3_600_000_000
+            run(app)
+        assert states(app) == {"waiting": 3}
+        app.worker_settings = WorkerSettings(handlers=["hourly"])
+        run(app)
+    assert len(runs) == 3
