@@ -57,7 +57,7 @@ INTERNAL = {
     "Redrive": "accept confirms correction hurry job_handlers known_schedules on_record place random tell",
     "Releases": "run step",
     "Schedules": "rules timing",
-    "WorkerSettings": "for_threads",
+    "WorkerSettings": "for_threads runs",
 }
 """Members meant only for redrive's own packages, by class. The Python API reference omits them."""
 MICROSECONDS = {"d": 86_400_000_000, "h": 3_600_000_000, "m": 60_000_000, "s": 1_000_000}
@@ -236,7 +236,8 @@ def python_api() -> Iterator[str]:
             listed[module[name].canonical_path] = module[name]
             yield from definition(f"{package}.{name}", module[name])
     yield "## Management APIs"
-    for name, member in sorted(source()["redrive.app.Redrive"].members.items()):
+    app = source()["redrive.app.Redrive"]
+    for name, member in sorted({**app.members, "hooks": app.all_members["hooks"]}.items()):
         for cls in named_types([member.annotation] if "property" in member.labels else []):
             if cls.canonical_path not in listed:
                 listed[cls.canonical_path] = cls
