@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from redrive.domain.breaker import BreakerRules
     from redrive.domain.identity import UNIQUE
     from redrive.domain.policy import Jitter, OnUnknown, Policy
-    from redrive.domain.signals import NoOp, Permanent, Retry, Signal, Unknown
+    from redrive.domain.signals import NoOp, Permanent, Retry, Signal, Snooze, Unknown
     from redrive.errors import (
         ConfigError,
         Conflict,
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
         Forbidden,
         ForbiddenAddress,
         InvalidInput,
+        JobCancelled,
+        JobFailed,
         LedgerBusy,
         LedgerCorrupt,
         LedgerError,
@@ -37,6 +39,9 @@ if TYPE_CHECKING:
         PayloadInvalid,
         PayloadTooLarge,
         RedriveError,
+        ResultError,
+        ResultTimeout,
+        ResultUnavailable,
         TooMuchWaiting,
         Unauthenticated,
         UnknownHandler,
@@ -45,6 +50,7 @@ if TYPE_CHECKING:
     from redrive.producer.job_spec import JobSpec
     from redrive.producer.results import Job, Publication
     from redrive.runtime.backlog import Rest
+    from redrive.tasks.job import TaskJob
     from redrive.tasks.task import Task
     from redrive.webhooks.destinations import Destination
     from redrive.webhooks.guard import AddressPolicy
@@ -63,14 +69,16 @@ _HOMES = {
     "redrive.domain.breaker": "BreakerRules",
     "redrive.domain.identity": "UNIQUE",
     "redrive.domain.policy": "Jitter OnUnknown Policy",
-    "redrive.domain.signals": "NoOp Permanent Retry Signal Unknown",
+    "redrive.domain.signals": "NoOp Permanent Retry Signal Snooze Unknown",
     "redrive.runtime.backlog": "Rest",
     "redrive.producer.job_spec": "JobSpec",
     "redrive.errors": "ConfigError Conflict EnvironmentMismatch Forbidden ForbiddenAddress InvalidInput LedgerBusy"
     " LedgerCorrupt LedgerError LedgerFull LedgerReadOnly LedgerUnavailable LedgerVersion MaybeDone NotALedger NotFound"
-    " PayloadInvalid PayloadTooLarge RedriveError TooMuchWaiting Unauthenticated UnknownHandler",
+    " PayloadInvalid PayloadTooLarge RedriveError TooMuchWaiting Unauthenticated UnknownHandler"
+    " JobCancelled JobFailed ResultError ResultTimeout ResultUnavailable",
     "redrive.ledger.tables.retention": "RetentionRules",
     "redrive.producer.results": "Job Publication",
+    "redrive.tasks.job": "TaskJob",
     "redrive.tasks.task": "Task",
     "redrive.webhooks.destinations": "Destination",
     "redrive.webhooks.guard": "AddressPolicy",
@@ -99,6 +107,8 @@ __all__ = [
     "InvalidInput",
     "Jitter",
     "Job",
+    "JobCancelled",
+    "JobFailed",
     "JobSpec",
     "LeaseLost",
     "LedgerBusy",
@@ -121,12 +131,17 @@ __all__ = [
     "Redrive",
     "RedriveError",
     "Rest",
+    "ResultError",
+    "ResultTimeout",
+    "ResultUnavailable",
     "RetentionRules",
     "Retry",
     "Sent",
     "Signal",
     "SigningSecret",
+    "Snooze",
     "Task",
+    "TaskJob",
     "Timeouts",
     "TooMuchWaiting",
     "Unauthenticated",

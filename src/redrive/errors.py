@@ -15,6 +15,11 @@
     ├── Forbidden                 the actor lacks permission; nothing was changed
     ├── Unauthenticated           the token is unknown, expired or revoked
     ├── MaybeDone                 the request may have been applied; check before retrying
+    ├── ResultError               waiting for a job produced no result
+    │   ├── JobFailed             the job was dead-lettered
+    │   ├── JobCancelled          the job was cancelled
+    │   ├── ResultTimeout         the job is still unfinished
+    │   └── ResultUnavailable     the job's return value was not stored
     └── LedgerError               the ledger database cannot serve the request
         ├── NotALedger            the file or database is not a redrive ledger
         ├── LedgerVersion         the schema is too old or too new for this version
@@ -161,6 +166,36 @@ class MaybeDone(RedriveError):
 
     code = "maybe_done"
     http_status = 503
+
+
+class ResultError(RedriveError):
+    """Waiting for a job produced no result."""
+
+    code = "result"
+
+
+class JobFailed(ResultError):
+    """The job was dead-lettered. It can still produce a result if it is replayed."""
+
+    code = "job_failed"
+
+
+class JobCancelled(ResultError):
+    """The job was cancelled."""
+
+    code = "job_cancelled"
+
+
+class ResultTimeout(ResultError, TimeoutError):
+    """The job did not finish within the wait's timeout. The job itself is not affected."""
+
+    code = "result_timeout"
+
+
+class ResultUnavailable(ResultError):
+    """The job's return value was not stored or cannot be restored. This does not mean that the job failed."""
+
+    code = "result_unavailable"
 
 
 class LedgerError(RedriveError):

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from redrive.domain.delivery import Decided, Enqueued, Lease
 from redrive.domain.identity import replay_id, to_text
-from redrive.domain.outcome import SUCCESS, Outcome
+from redrive.domain.outcome import SUCCESS, Flag, Outcome
 from redrive.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -230,6 +230,6 @@ def _record_outcome(span: Span, outcome: Outcome | None) -> None:
     from opentelemetry.trace import StatusCode
 
     span.set_attributes({"redrive.outcome": str(outcome.kind), "redrive.category": str(outcome.category)})
-    if outcome.kind not in SUCCESS:
+    if outcome.kind not in SUCCESS and Flag.SNOOZED not in outcome.flags:
         span.set_attribute("error.type", str(outcome.category))
         span.set_status(StatusCode.ERROR)

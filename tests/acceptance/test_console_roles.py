@@ -20,6 +20,7 @@ FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
     ("/deliveries/release", {}, Role.OPERATOR),
     ("/deliveries/{id}/settle", {"effect": "none"}, Role.OPERATOR),
     ("/deliveries/{id}/payload", {}, Role.OPERATOR),
+    ("/deliveries/{id}/result", {}, Role.OPERATOR),
     ("/deliveries/{id}/hold", {}, Role.OPERATOR),
     ("/deliveries/{id}/release", {}, Role.OPERATOR),
     ("/deliveries/{id}/cancel", {}, Role.OPERATOR),

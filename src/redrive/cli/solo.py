@@ -36,7 +36,7 @@ def main(fd: int) -> int:
         return 0
     settings = WorkerSettings(**{**hello["worker"], "breaker": BreakerRules(**hello["worker"]["breaker"])})
     stop_with_parent(fd, lambda: settings.drain_s)
-    be_a_child()
+    be_a_child(json.dumps(hello).encode() + b"\n")
     try:
         app = _application(hello)
         app.worker_settings = settings
@@ -80,6 +80,7 @@ def _application(hello: dict[str, Any]) -> Any:
             )
     app.close()
     app.url, app.environment = hello["ledger"], hello["environment"]
+    app.max_payload_bytes = hello.get("max_payload_bytes", app.max_payload_bytes)
     return app
 
 

@@ -11,6 +11,7 @@ from redrive.client.http import Http
 from redrive.client.records import record
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.identity import Key
+from redrive.domain.results import JobProgress
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.limits.pauses import Board
@@ -33,6 +34,7 @@ from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
 from redrive.ledger.stats.load import Load
 from redrive.ledger.tables.retention import RetentionView
 from redrive.operations.naming import Meant
+from redrive.operations.results import JobResult
 
 PAGE = 50
 
@@ -97,6 +99,15 @@ class RemoteOperations:
         """Return a delivery's payload as (content type, bytes). The read is recorded in the audit log."""
         found = self._http.get(f"/deliveries/{delivery_id}/payload")
         return found["content_type"], base64.b64decode(found["payload_base64"])
+
+    def result(self, delivery_id: str, *, actor: str | None = None) -> JobResult:
+        """Return a job's state and stored return value. The read is recorded in the audit log."""
+        return record(JobResult, self._http.get(f"/deliveries/{delivery_id}/result"))
+
+    def progress(self, delivery_id: str) -> JobProgress | None:
+        """Return the progress of a job's latest attempt, or None if that attempt has reported none."""
+        found = self._http.get(f"/deliveries/{delivery_id}/progress")["progress"]
+        return None if found is None else record(JobProgress, found)
 
     def cancel(self, delivery_id: str, *, reason: str, actor: str = "") -> bool:
         """Cancel a delivery. Return False if cancellation is pending because an attempt is running."""

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from redrive.domain.identity import Key, Unique
     from redrive.domain.policy import Policy
     from redrive.domain.recovery_rules import RecoveryRules
+    from redrive.domain.results import JobProgress
     from redrive.domain.timing import Timing
     from redrive.errors import NotFound
     from redrive.insight.explanation import Explanation
@@ -48,6 +49,7 @@ if TYPE_CHECKING:
     from redrive.ledger.tables.retention import RetentionView
     from redrive.operations.audit_descriptions import Change
     from redrive.operations.naming import Meant
+    from redrive.operations.results import JobResult
     from redrive.producer.job_spec import JobSpec
     from redrive.producer.results import Job, Publication
     from redrive.recovery.dead_letters import Seen
@@ -104,6 +106,8 @@ class OperationsProtocol(Protocol):
     def show(self, delivery_id: str) -> DeliveryView: ...
     def attempts(self, delivery_id: str) -> Sequence[AttemptView]: ...
     def timeline(self, delivery_id: str) -> Sequence[TimelineEntry]: ...
+    def result(self, delivery_id: str, *, actor: str | None = ...) -> JobResult: ...
+    def progress(self, delivery_id: str) -> JobProgress | None: ...
     def payload(self, delivery_id: str, *, actor: str | None = ...) -> tuple[str, bytes]: ...
     def cancel(self, delivery_id: str, *, reason: str, actor: str = ...) -> bool: ...
     def dead(

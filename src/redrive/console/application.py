@@ -87,6 +87,7 @@ ACTIONS: Final[Mapping[str, Action]] = {
     "/deliveries/release": Action(deliveries.release, deliveries.search, "release deliveries"),
     "/deliveries/{id}/settle": Action(delivery.settle, delivery.show, "discard a dead letter"),
     "/deliveries/{id}/payload": Action(delivery.payload, delivery.show, "view a payload"),
+    "/deliveries/{id}/result": Action(delivery.result, delivery.show, "view a result"),
     "/deliveries/{id}/hold": Action(delivery.hold, delivery.show, "hold a delivery"),
     "/deliveries/{id}/release": Action(delivery.release, delivery.show, "release a delivery"),
     "/deliveries/{id}/cancel": Action(delivery.cancel, delivery.show, "cancel a delivery"),
@@ -117,7 +118,7 @@ OF_EVENTS: Final[frozenset[Page]] = frozenset(
     {
         *(deliveries.search, deliveries.hold, deliveries.release, redrive.download, signs.show, pauses.listed),
         *(delivery.show, delivery.download, delivery.settle, delivery.hold, delivery.release, delivery.cancel),
-        *(delivery.payload, errors.listed),
+        *(delivery.payload, delivery.result, errors.listed),
         *(redrives.listed, plan.new, plan.create, redrive.show, redrive.decide, redrive.start, redrive.halt),
         *(redrive.resume, redrive.set_rate, redrive.end, redrives.halt_all, plan.making, resend.new, resend.create),
     }

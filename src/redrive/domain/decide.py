@@ -22,7 +22,7 @@ OWN_FAULTS_PER_ATTEMPT: Final = 20
 """Every 20th consecutive local fault counts as an attempt, so that a persistent fault exhausts the retry budget."""
 
 MIN_DEFERRAL: Final = SECOND
-"""Minimum delay after a ``deferred`` or ``interrupted`` outcome, in microseconds."""
+"""Minimum delay after a snooze or a ``deferred`` or ``interrupted`` outcome, in microseconds."""
 
 OWN_FAULT_DOUBLINGS: Final = 5
 """How many times the delay doubles during a local fault (to 32 s), so that a backlog is not retried every second."""
@@ -68,6 +68,7 @@ def decide(delivery: Standing, outcome: Outcome, policy: Policy, now: int, u: fl
     - No retry is scheduled in the past, beyond the attempt or age limit, or after a permanent failure.
     - An attempt that never started does not count, except for every 20th consecutive local fault.
     - A throttled attempt is recorded but does not count, unless the policy has ``count_throttled``.
+    - A snoozed attempt never counts, and waits for the requested time without backoff or jitter.
     - A pending cancellation overrides every outcome except success.
     """
     if delivery.disposition is not Disposition.LEASED:
@@ -145,6 +146,8 @@ def _charged(delivery: Standing, outcome: Outcome, policy: Policy, u: float) -> 
             flags=flags,
         )
     delay = policy.delay(delivery.attempt, u, outcome.retry_after_us)
+    if Flag.SNOOZED in outcome.flags:
+        delay = max(outcome.retry_after_us or 0, MIN_DEFERRAL)
     return Decision(
         Disposition.WAITING,
         Entry.ATTEMPT,

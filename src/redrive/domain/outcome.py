@@ -10,6 +10,8 @@ import enum
 from dataclasses import dataclass, replace
 from typing import Final
 
+from redrive.domain.results import EncodedResult
+
 
 class OutcomeKind(enum.StrEnum):
     """The result of an attempt.
@@ -92,7 +94,7 @@ class Category(enum.StrEnum):
     HANDLER_TIMEOUT = "handler_timeout"
     """The handler exceeded its timeout."""
     RETRY_REQUESTED = "retry_requested"
-    """The handler signalled ``Retry``."""
+    """The handler signalled ``Retry`` or ``Snooze``."""
     CONFIRM_FAILED = "confirm_failed"
     """The confirm function returned None, raised an exception or timed out."""
     UNDECODABLE = "undecodable"
@@ -147,6 +149,8 @@ class Flag(enum.IntFlag):
     """A confirm function found that no earlier attempt took effect; then the attempt itself ran."""
     TOLD_TO_WAIT = 64
     """The attempt was throttled or paused. It does not count, and the next attempt reuses its number."""
+    SNOOZED = 128
+    """The handler signalled ``Snooze``. Always combined with ``TOLD_TO_WAIT``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,6 +179,8 @@ class Outcome:
     """Where the application raised the exception, such as ``shop/billing.py:42 in charge``."""
     message: str | None = None
     """The exception's redacted message, if the handler has opted in."""
+    result: EncodedResult | None = None
+    """The return value to store with a success."""
 
 
 DELIVERED = Outcome(OutcomeKind.DELIVERED, Category.OK)

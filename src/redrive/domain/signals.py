@@ -54,6 +54,25 @@ class Retry(Signal):
         return "retry"
 
 
+class Snooze(Retry):
+    """Raise from a handler to run the job again later, without using an attempt.
+
+    The job is dead-lettered if the delay would reach its retry policy's ``max_age``.
+
+    Args:
+        delay: Time to wait: seconds, a timedelta or a string such as ``"10s"``. The job waits at least one second.
+
+    Raises:
+        InvalidInput: ``delay`` is invalid.
+    """
+
+    def __init__(self, delay: float | timedelta | str) -> None:
+        super().__init__(timedelta(microseconds=duration_us(delay, "delay")))
+
+    def __str__(self) -> str:
+        return "snooze"
+
+
 class Postponed(Retry):
     """Raised by built-in handlers to retry later without using an attempt.
 

@@ -158,6 +158,8 @@ def request_count(view: DeliveryView) -> str:
     """Return a suffix such as `` (7 requests, 6 throttled)``, or an empty string if every request used an attempt."""
     if not view.throttled:
         return ""
+    if runs_user_code(view.handler):
+        return f" ({plural(view.attempt + view.throttled, 'run')}, {view.throttled:,} snoozed or postponed)"
     return f" ({plural(view.attempt + view.throttled, 'request')}, {view.throttled:,} throttled)"
 
 

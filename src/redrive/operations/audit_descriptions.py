@@ -21,6 +21,7 @@ _TEMPLATES: Final = {
     "destination.disable": "disabled {}",
     "destination.remove": "removed {}",
     "delivery.payload_viewed": "viewed the payload of {}",
+    "delivery.result_viewed": "viewed the result of {}",
     "delivery.cancel_requested": "requested cancellation of {}",
     "deliveries.retried": "requested an early retry of {}",
     "deliveries.cancelled": "cancelled {}",

@@ -13,6 +13,7 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.gates import GateKind
 from redrive.domain.identity import Key, delivery_id, event_id, from_text, look_alikes, to_text
 from redrive.domain.policy import Policy
+from redrive.domain.results import JobProgress
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.base import Ledger
@@ -33,6 +34,7 @@ from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import policy_of
 from redrive.ledger.tx import Tx
+from redrive.operations.results import JobResult, read_result
 
 if TYPE_CHECKING:
     from redrive.ledger.integrity.verify import ClockRepair, Report
@@ -198,12 +200,7 @@ class Operations:
             Forbidden: The actor lacks the operator role.
         """
         if actor is not None:
-            check_label(actor, "actor")
-            view = self.show(delivery_id, actor=actor)
-            permit(actor, Role.OPERATOR, "view payloads", view.tenant, event_type=view.event_type)
-            self._ledger.transact_sync(
-                lambda tx, now: append_audit(tx, now, actor, "delivery.payload_viewed", view.id, None, None, None)
-            )
+            self._audit_view(delivery_id, actor, "view payloads", "delivery.payload_viewed")
 
         def query(tx: Tx) -> tuple[str, bytes]:
             seq = timelines.find(tx, delivery_id)
@@ -212,6 +209,30 @@ class Operations:
             return content_type, body
 
         return self._ledger.read_sync(query)
+
+    def result(self, delivery_id: str, *, actor: str | None = None) -> JobResult:
+        """Return a job's state and stored return value, without waiting. See :meth:`payload` for ``actor``."""
+        if actor is not None:
+            self._audit_view(delivery_id, actor, "view results", "delivery.result_viewed")
+        return self._ledger.read_sync(lambda tx: read_result(tx, delivery_id))
+
+    def _audit_view(self, delivery_id: str, actor: str, purpose: str, action: str) -> None:
+        """Check that the actor may read a delivery's data, and record the read."""
+        check_label(actor, "actor")
+        view = self.show(delivery_id, actor=actor)
+        permit(actor, Role.OPERATOR, purpose, view.tenant, event_type=view.event_type)
+        self._ledger.transact_sync(lambda tx, now: append_audit(tx, now, actor, action, view.id, None, None, None))
+
+    def has_result(self, delivery_id: str) -> bool:
+        """Return whether a job stored a return value, or the reason for omitting one."""
+        return bool(
+            self._ledger.read_sync(lambda tx: tx.rows(sql("result_exists"), (timelines.find(tx, delivery_id),)))
+        )
+
+    def progress(self, delivery_id: str) -> JobProgress | None:
+        """Return the progress of a job's latest attempt, or None if that attempt has reported none."""
+        rows = self._ledger.read_sync(lambda tx: tx.rows(sql("progress_find"), (timelines.find(tx, delivery_id),)))
+        return JobProgress(*rows[0]) if rows else None
 
     def payload_size(self, delivery_id: str) -> int | None:
         """Return the size of a delivery's payload in bytes, or None if it has been deleted."""

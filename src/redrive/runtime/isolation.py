@@ -21,7 +21,7 @@ import threading
 import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from redrive.errors import ConfigError
 from redrive.runtime import main_guard as script
@@ -50,6 +50,18 @@ _log = logging.getLogger("redrive.worker")
 _child = threading.Event()
 Command = Callable[[int], Sequence[str]]
 """A function that builds a child's command line from the file descriptor that connects it to the parent."""
+
+
+class Launch(NamedTuple):
+    """The command, extra environment variables and first message that start a child with the application loaded."""
+
+    command: Command
+    environment: Mapping[str, str]
+    hello: bytes = b""
+
+
+_own_launch: Launch | None = None
+"""In a child, how to start another process like it."""
 
 
 class _Child:
@@ -280,11 +292,19 @@ def children_of(
 
     Return None if they are disabled, could not import the application, or would repeat the main script's side effects.
     """
-    settings = app.worker_settings
-    if settings.children == 0:
+    most = app.worker_settings.children
+    if most == 0 or (launch := launch_of(app, command, idle_s)) is None:
         return None
+    return SoloChildren(launch.command, most, environment=launch.environment, hello=launch.hello, told=told)
+
+
+def launch_of(app: Application, command: Sequence[str] | None, idle_s: float) -> Launch | None:
+    """Return how to start a child, or None if it could not safely import the application."""
     if command is not None:
-        return SoloChildren(lambda fd: [*command, "--parent-pipe", str(fd)], settings.children, told=told)
+        return Launch(lambda fd: [*command, "--parent-pipe", str(fd)], {})
+    if _own_launch is not None and _child.is_set():
+        return _own_launch
+    settings = app.worker_settings
     jobs = app.job_handlers.values()
     hooks = app.hooks.registered
     functions = (
@@ -310,16 +330,15 @@ def children_of(
         "path": path,
         "ledger": app.place,
         "environment": app.environment,
+        "max_payload_bytes": app.max_payload_bytes,
         "worker": asdict(settings),
         "routes": [[job.name, sorted(job.envelope_versions)] for job in jobs],
         "idle_s": idle_s,
     }
-    return SoloChildren(
+    return Launch(
         lambda fd: [sys.executable, "-P", "-m", "redrive.cli.solo", str(fd)],
-        settings.children,
         environment={"PYTHONPATH": os.pathsep.join(path)},
         hello=json.dumps(hello).encode() + b"\n",
-        told=told,
     )
 
 
@@ -343,8 +362,10 @@ def no_children(app: Application) -> Callable[[], bool]:
     return wanted
 
 
-def be_a_child() -> None:
-    """Mark this process as an isolated child."""
+def be_a_child(hello: bytes = b"") -> None:
+    """Mark this process as an isolated child, which received ``hello`` on the descriptor that ends its command line."""
+    global _own_launch
+    _own_launch = Launch(lambda fd: [sys.executable, *sys.orig_argv[1:-1], str(fd)], {}, hello)
     _child.set()
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random as random_module
 import secrets
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from datetime import timedelta
 from types import MappingProxyType
@@ -17,9 +17,11 @@ from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import ConfigError
 from redrive.producer.producer import Producer
+from redrive.runtime.job_control import LedgerJobControl
 from redrive.runtime.job_ledger import Effects
 from redrive.tasks.schedules import check_scheduled
 from redrive.tasks.task import Task
+from redrive.worker.context import current_context
 from redrive.worker.jobs import ConfirmFunction, HandlerOptions, JobHandler, check_function, is_async, with_unknown
 from redrive.worker.outcomes import check_outcomes
 from redrive.worker.settings import WorkerSettings
@@ -27,6 +29,7 @@ from redrive.worker.threads import Threads
 
 if TYPE_CHECKING:
     from redrive.domain.schedule import Schedule
+    from redrive.operations.results import Results
     from redrive.webhooks.handler import Confirm
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -73,7 +76,9 @@ class HandlerRegistry(Producer):
             self.configured_schedules = parse_schedules(schedules)
         self._random = random or _spread()
         self._own_random = random is None
+        self._drain_sandbox: Callable[[], Awaitable[None]] | None = None
         self._pool: Threads | None = None
+        self._control: LedgerJobControl | None = None
 
     def _begin_anew(self) -> None:
         super()._begin_anew()
@@ -101,11 +106,13 @@ class HandlerRegistry(Producer):
         envelope_version: int = CURRENT,
         idempotent: bool = False,
         store_error_message: bool = False,
+        store_result: bool = False,
+        isolate: bool = False,
     ) -> Callable[[F], F]:
         """Register a sync or async function ``(context, payload)`` as a job handler.
 
-        The job succeeds if the function returns. Raise ``Retry``, ``Permanent``, ``NoOp`` or ``Unknown`` to choose
-        another outcome. Other exceptions are retried unless ``outcomes`` maps them.
+        The job succeeds if the function returns. Raise ``Retry``, ``Snooze``, ``Permanent``, ``NoOp`` or ``Unknown``
+        to choose another outcome. Other exceptions are retried unless ``outcomes`` maps them.
 
         Args:
             name: The handler name to pass to ``enqueue``. ``webhook`` is reserved.
@@ -124,6 +131,8 @@ class HandlerRegistry(Producer):
                 duplicate warning. Attempts made before the declaration was deployed are not covered.
             store_error_message: Store the first 500 characters of each exception's message. Off by default, because
                 messages can contain personal data and redaction is best effort.
+            store_result: Store the function's return value as JSON, up to ``max_payload_bytes``. Off by default.
+            isolate: Run the function in a child process, which is killed at the timeout. Off by default.
 
         Returns:
             A decorator that registers the function and returns it unchanged.
@@ -140,7 +149,13 @@ class HandlerRegistry(Producer):
             raise ConfigError('unknown="confirm" needs a confirm function', param="confirm")
         if confirm is not None:
             check_function(confirm, "confirm")
-        for option, value in (("idempotent", idempotent), ("store_error_message", store_error_message)):
+        switches = {
+            "idempotent": idempotent,
+            "store_error_message": store_error_message,
+            "store_result": store_result,
+            "isolate": isolate,
+        }
+        for option, value in switches.items():
             if not isinstance(value, bool):
                 raise ConfigError(f"{option} must be True or False, not {type(value).__name__}", param=option)
         mapped = check_outcomes(outcomes or {})
@@ -148,6 +163,7 @@ class HandlerRegistry(Producer):
         if limit == 0:
             raise ConfigError("timeout must be greater than 0, or None for no limit", param="timeout")
         readers = Decoders(decoders)
+        self._control = self._control or LedgerJobControl(self, self._handlers)
         effects = Effects(lambda: self.ledger, lambda: self._random())
         if envelope_version not in readers.versions:
             raise ConfigError(
@@ -174,6 +190,9 @@ class HandlerRegistry(Producer):
                 stopped=effects.stopped,
                 idempotent=idempotent,
                 store_error_message=store_error_message,
+                store_result=store_result,
+                isolate=isolate,
+                control=self._control,
             )
             return function
 
@@ -272,13 +291,27 @@ class HandlerRegistry(Producer):
     @property
     def worker_settings(self) -> WorkerSettings:
         """The settings for this application's workers."""
-        is_threaded = any(not job.is_async and self._worker.runs(job.name) for job in self._handlers.values())
+        is_threaded = any(
+            (job.isolate or not job.is_async) and self._worker.runs(job.name) for job in self._handlers.values()
+        )
         return self._worker.for_threads() if is_threaded else self._worker
 
     @worker_settings.setter
     def worker_settings(self, settings: WorkerSettings) -> None:
         """Replace the settings. Workers that are already running are not affected."""
         self._worker = settings
+
+    @property
+    def results(self) -> Results:
+        """API to wait for the return values of jobs."""
+        from redrive.operations.results import Results
+
+        return Results(self.ledger, None if current_context() else self._drain_sandbox)
+
+    @property
+    def is_sandboxed(self) -> bool:
+        """Whether the application is inside a test ``Sandbox``."""
+        return self._drain_sandbox is not None
 
     @property
     def handlers(self) -> tuple[str, ...]:

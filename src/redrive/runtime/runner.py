@@ -37,6 +37,8 @@ from redrive.runtime.backlog import kept_back, rest
 from redrive.runtime.consuming import Consumers
 from redrive.runtime.gc_tuning import collected_less_often
 from redrive.runtime.hook_runner import HookRunner
+from redrive.runtime.isolated_jobs import isolated_handlers
+from redrive.runtime.job_process import inherited_channel, serve
 from redrive.runtime.periodic import background_jobs, check_schedules, finishing_replays
 from redrive.runtime.selection import select_handlers
 from redrive.runtime.supervisor import LEAVE_S, end_within
@@ -220,6 +222,10 @@ async def _work(
     solo_command: Sequence[str] | None,
 ) -> Rest | None:
     """Assemble and run the worker. It enqueues the runs of every schedule, including those of other pools."""
+    wrapped = {name: with_middleware(job, app.hooks.registered.job) for name, job in app.job_handlers.items()}
+    if solo is not None and (channel := inherited_channel()) is not None:
+        await serve(app, wrapped, channel)
+        return None
     ledger = app.ledger
     loop = asyncio.get_running_loop()
     if solo is None:
@@ -240,9 +246,12 @@ async def _work(
     on_solo = alone.no_children(app) if children is None and settings.children and solo is None else None
     rules = app.worker_settings.breaker
     disabling = Disabling(ledger, app.destinations, app.tell, after_us=rules.disable_us, probe_us=rules.probe_us)
-    async with _sender() as sender, open_outboxes(app.queues.values()) as outboxes:
-        wrapped = {name: with_middleware(job, app.hooks.registered.job) for name, job in app.job_handlers.items()}
-        handlers: dict[str, Handler] = {**wrapped, **outboxes}
+    async with (
+        _sender() as sender,
+        open_outboxes(app.queues.values()) as outboxes,
+        isolated_handlers(app, wrapped, solo_command) as isolated,
+    ):
+        handlers: dict[str, Handler] = {**wrapped, **isolated, **outboxes}
         handlers[WebhookHandler.name] = _webhook_handler(app, catalog, sender, disabling)
         scheduler = scheduler_of(app, lambda: worker.number) if solo is None and app.known_schedules else None
         look = None if scheduler is None else partial(to_daemon_thread, scheduler.look)

@@ -62,7 +62,7 @@ class TaskRegistry(HandlerRegistry):
         Args:
             function: The function to register.
             name: The handler name that is stored with each job. Defaults to ``module.function``.
-            **options: Options for :meth:`handler`, such as ``timeout`` and ``policy``.
+            **options: Options for :meth:`handler`, such as ``timeout``. For tasks, ``store_result`` defaults to True.
 
         Returns:
             The task, or a decorator that returns one.
@@ -71,13 +71,15 @@ class TaskRegistry(HandlerRegistry):
             ConfigError: The name is already registered, a job could not call the function, or pydantic is missing.
         """
         check_options("task", options, _OPTIONS)
+        results = (lambda: self.results) if options.setdefault("store_result", True) else None
 
         def register(function: Callable[..., Any], /) -> Task[..., Any]:
             _check_function(function)
-            task: Task[..., Any] = Task(self, default_name(function) if name is None else name, function)
+            task: Task[..., Any] = Task(self, default_name(function) if name is None else name, function, results)
             existing = self.job_handlers.get(task.name)
             if existing is None or not _is_imported_twice(existing.function, function):
                 self.handler(task.name, **options)(handler_of(task))
+                self.job_handlers[task.name].dump_result = task._returns.dump
             return task
 
         return cast("TaskDecorator", register) if function is None else register(function)

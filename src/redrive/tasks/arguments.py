@@ -56,6 +56,10 @@ class Arguments:
         holder = SimpleNamespace(__annotations__={"value": annotation})
         return typing.get_type_hints(holder, self._namespace, names, include_extras=True)["value"]
 
+    def return_type(self) -> Any:
+        """Resolve the function's return annotation."""
+        return self.resolve(self.signature.return_annotation)
+
     def dump(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> dict[str, Any]:
         """Validate a call and return its payload. Raises ``TypeError`` or :class:`PayloadInvalid`."""
         try:

@@ -15,16 +15,21 @@ from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import Producer
 from redrive.producer.results import Job
 from redrive.tasks.arguments import Arguments
+from redrive.tasks.job import ReturnValue, TaskJob, task_job
 from redrive.tasks.options import EnqueueOptions, check_options
 from redrive.worker.context import Context, current_context
 from redrive.worker.error_details import InvalidArguments
 from redrive.worker.jobs import Function, is_async
+
+if TYPE_CHECKING:
+    from redrive.operations.results import Results
 
 P = ParamSpec("P")
 R = TypeVar("R")
 
 _OPTIONS: Final = {"connection", *(field.name for field in dataclasses.fields(JobSpec))} - {"handler", "payload"}
 _CELERY: Final = {
+    "AsyncResult": "use .job(delivery_id).result()",
     "delay": "use .enqueue(...)",
     "delay_on_commit": "use .using(connection=...).enqueue(...)",
     "apply_async": "use .using(...).enqueue(...)",
@@ -42,12 +47,15 @@ class Task(Generic[P, R]):
         function: The undecorated function.
     """
 
-    def __init__(self, app: Producer, name: str, function: Callable[..., R]) -> None:
+    def __init__(
+        self, app: Producer, name: str, function: Callable[..., R], results: Callable[[], Results] | None
+    ) -> None:
         functools.update_wrapper(self, function, updated=())
         self.name = name
         self.function = function
         self._app = app
         self._arguments = Arguments(function)
+        self._returns = ReturnValue(self._arguments.return_type, results)
         self._options: dict[str, Any] = {"key": UNIQUE}
         self.__signature__ = self._arguments.signature
 
@@ -76,7 +84,7 @@ class Task(Generic[P, R]):
         task._options = {**self._options, **options}
         return task
 
-    def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Job:
+    def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> TaskJob[R]:
         """Enqueue a job that calls the function. Each call creates a new job unless :meth:`using` sets a ``key``.
 
         Args:
@@ -88,11 +96,16 @@ class Task(Generic[P, R]):
             PayloadInvalid: An argument does not match its annotation, or cannot be restored from JSON.
             RedriveError: Any error of :meth:`Redrive.enqueue`.
         """
-        return self._app.enqueue(self.name, self._payload(args, kwargs), **self._options)
+        return task_job(self._app.enqueue(self.name, self._payload(args, kwargs), **self._options), self._returns)
 
-    async def enqueue_async(self, /, *args: P.args, **kwargs: P.kwargs) -> Job:
+    async def enqueue_async(self, /, *args: P.args, **kwargs: P.kwargs) -> TaskJob[R]:
         """Enqueue a job without blocking the event loop. See :meth:`enqueue`."""
-        return await self._app.enqueue_async(self.name, self._payload(args, kwargs), **self._options)
+        job = await self._app.enqueue_async(self.name, self._payload(args, kwargs), **self._options)
+        return task_job(job, self._returns)
+
+    def job(self, delivery_id: str) -> TaskJob[R]:
+        """Refer to an earlier job of this task by its delivery ID, to read its result. Does not query the ledger."""
+        return task_job(Job(delivery_id, created=False), self._returns)
 
     def spec(self, /, *args: P.args, **kwargs: P.kwargs) -> JobSpec:
         """Describe a job for :meth:`Redrive.enqueue_many`. Takes the same arguments as :meth:`enqueue`."""

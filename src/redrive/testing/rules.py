@@ -17,7 +17,7 @@ WORDS: Final = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 _ENDS: Final = {"late_delivered": 2, "late_no_op": 3, "expired": 4, "withdrawn": 4, "imported": 4, "cancelled": 5}
 _SUCCESS: Final = {"delivered": 2, "no_op": 3}
 _DEAD: Final = 4
-_LATE, _CONFIRMED, _TOLD_TO_WAIT = 1, 8, 64
+_LATE, _CONFIRMED, _TOLD_TO_WAIT, _SNOOZED = 1, 8, 64, 128
 _DEFERRAL_US: Final = 1_000_000
 _JITTER: Final = {"full": Fraction(0), "equal": Fraction(1, 2), "none": Fraction(1)}
 """The minimum delay for each jitter mode, as a fraction of the backoff."""
@@ -213,7 +213,9 @@ class Rules:
         grown = policy["base"] * Fraction(round(policy["factor"] * 1000), 1000) ** (attempt["number"] - 1)
         ceiling = int(min(grown, policy["cap"]))
         least, most = max(int(ceiling * _JITTER[policy["jitter"]]), policy["floor"]), max(ceiling, policy["floor"])
-        if attempt["retry_after"] is not None:
+        if attempt["flags"] & _SNOOZED:
+            least = most = max(attempt["retry_after"], _DEFERRAL_US)
+        elif attempt["retry_after"] is not None:
             asked = min(attempt["retry_after"], policy["retry_after_cap"])
             spread = 0 if policy["jitter"] == "none" else ceiling
             least, most = max(least, asked), max(most, asked + spread)

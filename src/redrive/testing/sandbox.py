@@ -7,6 +7,7 @@ import json
 import logging
 import secrets
 import tempfile
+import threading
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -75,7 +76,7 @@ class Sandbox:
 
     Nothing runs until you call :meth:`drain`. Handlers then run as they do in a worker: payloads pass through JSON,
     attempts are counted and failures are retried. Schedules are paused; trigger one with ``app.schedules.run(name)``.
-    The application's message brokers are not contacted.
+    The application's message brokers are not contacted. Waiting for a job's result also drains the sandbox.
 
     Args:
         app: The application. It can be in only one sandbox at a time.
@@ -90,6 +91,7 @@ class Sandbox:
         self.clock = clock or Clock()
         self._given = ledger
         self._inboxes: list[Inbox] = []
+        self._draining = threading.Lock()
 
     def __enter__(self) -> Self:
         app = self.app
@@ -108,6 +110,7 @@ class Sandbox:
         )
         app._clock = self.clock
         app._random = lambda: 0.5
+        app._drain_sandbox = self._drain_for_result
         app.init()
         for name in app.known_schedules:
             app.schedules.pause(name, reason="schedules do not run automatically in a sandbox")
@@ -161,6 +164,15 @@ class Sandbox:
                 for letter in died
             )
             raise WorkDied(f"{len(died)} dead, with may_die=False:\n{listed}") from raised.last
+
+    async def _drain_for_result(self) -> None:
+        """Drain for a caller that waits for a result. Callers take turns, so the clock never moves during a job."""
+        while not self._draining.acquire(blocking=False):  # noqa: ASYNC110 - callers may be on different event loops
+            await asyncio.sleep(0.01)
+        try:
+            await self.drain_async(may_die=True)
+        finally:
+            self._draining.release()
 
     def _stuck_handlers(self) -> list[str]:
         """Name the handlers with a timeout whose attempts outlived the worker."""
@@ -265,7 +277,7 @@ class Sandbox:
         return inbox
 
 
-_MOVED: Final = ("url", "environment", "mechanism", "worker_settings", "_clock", "_random", "_guard")
+_MOVED: Final = ("url", "environment", "mechanism", "worker_settings", "_clock", "_random", "_guard", "_drain_sandbox")
 """Application attributes that a sandbox replaces and restores."""
 
 

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import contextlib
+import time
+from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from redrive.domain.delivery import Closed, Lease
 from redrive.domain.identity import attempt_id, to_text
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.domain.ports import LeaseGuard
-from redrive.errors import Conflict
+from redrive.domain.results import EncodedResult, JobProgress, check_progress
+from redrive.errors import Conflict, LedgerError
 from redrive.process.running_job import running_job
 
 CloseIn = Callable[[Any, Lease, Outcome], Closed]
@@ -19,6 +22,20 @@ CloseInAsync = Callable[[Any, Lease, Outcome], Awaitable[Closed]]
 
 HANDLER: Final[ContextVar[str]] = ContextVar("redrive_handler", default="")
 """The name of the running handler, also visible in its threads. It distinguishes automated actions from a person's."""
+
+
+CANCEL_CHECK_S: Final = 0.5
+"""Minimum seconds between one attempt's queries for a cancellation request."""
+
+
+class JobControl(Protocol):
+    """The services behind a job's result, progress and cancellation check."""
+
+    def encode_result(self, lease: Lease, value: object) -> EncodedResult | None: ...
+    def report_progress(self, lease: Lease, progress: JobProgress) -> None: ...
+    async def flush_progress(self, lease: Lease) -> None: ...
+    def cancel_requested(self, lease: Lease) -> bool: ...
+    async def cancel_requested_async(self, lease: Lease) -> bool: ...
 
 
 class LeaseLost(Conflict):
@@ -34,14 +51,35 @@ class Context:
     :attr:`fence` with your data and refuse lower values.
     """
 
-    __slots__ = ("__weakref__", "_close_in", "_close_in_async", "_guard", "_lease", "_outcome")
+    __slots__ = (
+        "__weakref__",
+        "_cancelled",
+        "_check_at",
+        "_close_in",
+        "_close_in_async",
+        "_control",
+        "_guard",
+        "_has_progress",
+        "_lease",
+        "_outcome",
+    )
 
-    def __init__(self, lease: Lease, guard: LeaseGuard, close_in: CloseIn, close_in_async: CloseInAsync) -> None:
+    def __init__(
+        self,
+        lease: Lease,
+        guard: LeaseGuard,
+        close_in: CloseIn,
+        close_in_async: CloseInAsync,
+        control: JobControl | None = None,
+    ) -> None:
         self._lease = lease
         self._guard = guard
         self._close_in = close_in
         self._close_in_async = close_in_async
         self._outcome: Outcome | None = None
+        self._control = control
+        self._has_progress = self._cancelled = False
+        self._check_at = 0.0
 
     @property
     def delivery_id(self) -> str:
@@ -102,33 +140,85 @@ class Context:
         """Return True if this attempt certainly still holds its lease. Check before an irreversible action."""
         return self._guard.holds()
 
-    def close_in(self, connection: Any, *, no_op: bool = False) -> None:
+    def progress(self, done: int, total: int | None = None, message: str = "") -> None:
+        """Report progress, for display in the console. Never blocks; the latest report is stored once a second.
+
+        Args:
+            done: Units of work completed.
+            total: Total units of work, if known.
+            message: The current step, truncated to 200 characters. Anyone who can view the delivery can read it.
+
+        Raises:
+            InvalidInput: ``done`` or ``total`` is not a non-negative integer.
+        """
+        progress = check_progress(done, total, message)
+        if self._control is not None:
+            self._has_progress = True
+            self._control.report_progress(self._lease, progress)
+
+    def cancel_requested(self) -> bool:
+        """Return whether the job has been asked to cancel. To comply, raise ``Retry``: returning counts as success.
+
+        Queries the ledger at most twice a second. If the ledger is unavailable, returns the last known value.
+        """
+        if self._control is not None and self._is_check_due():
+            with self._checking():
+                self._cancelled |= self._control.cancel_requested(self._lease)
+        return self._cancelled
+
+    async def cancel_requested_async(self) -> bool:
+        """Check for cancellation without blocking the event loop. See :meth:`cancel_requested`."""
+        if self._control is not None and self._is_check_due():
+            with self._checking():
+                self._cancelled |= await self._control.cancel_requested_async(self._lease)
+        return self._cancelled
+
+    def _is_check_due(self) -> bool:
+        return not self._cancelled and time.monotonic() >= self._check_at
+
+    @contextlib.contextmanager
+    def _checking(self) -> Iterator[None]:
+        with contextlib.suppress(LedgerError):
+            yield
+        self._check_at = time.monotonic() + CANCEL_CHECK_S
+
+    def close_in(self, connection: Any, *, no_op: bool = False, result: object = None) -> None:
         """Record the job's success in your own transaction, so that it commits atomically with your changes.
 
         Args:
             connection: A connection or session with an open transaction on the ledger's database, of any type that
                 ``enqueue(connection=...)`` accepts.
             no_op: Record the outcome as ``no_op`` (nothing to do) instead of ``delivered``.
+            result: The job's result, if the handler stores results. A value returned after this call is not stored.
 
         Raises:
             LeaseLost: The attempt has lost its lease. Let this propagate so that your transaction rolls back.
             InvalidInput: The connection is unsupported, has no transaction or is to another database.
         """
-        self._closed(self._close_in(connection, self._lease, self._success(no_op)), no_op)
+        outcome = self._with_result(self._success(no_op), result)
+        self._closed(self._close_in(connection, self._lease, outcome), outcome)
 
-    async def close_in_async(self, connection: Any, *, no_op: bool = False) -> None:
+    async def close_in_async(self, connection: Any, *, no_op: bool = False, result: object = None) -> None:
         """Record the job's success in your own async transaction. See :meth:`close_in`.
 
         Args:
             connection: A SQLAlchemy ``AsyncConnection`` or ``AsyncSession`` with an open transaction. On PostgreSQL,
                 asyncpg and async psycopg connections also work.
             no_op: Record the outcome as ``no_op`` (nothing to do) instead of ``delivered``.
+            result: The job's result, if the handler stores results. A value returned after this call is not stored.
 
         Raises:
             LeaseLost: The attempt has lost its lease. Let this propagate so that your transaction rolls back.
             InvalidInput: The connection is unsupported, has no transaction or is to another database.
         """
-        self._closed(await self._close_in_async(connection, self._lease, self._success(no_op)), no_op)
+        outcome = self._with_result(self._success(no_op), result)
+        self._closed(await self._close_in_async(connection, self._lease, outcome), outcome)
+
+    def _with_result(self, success: Outcome, value: object) -> Outcome:
+        result = None if self._control is None else self._control.encode_result(self._lease, value)
+        return (
+            success if result is None else Outcome(success.kind, success.category, flags=success.flags, result=result)
+        )
 
     @staticmethod
     def _success(no_op: bool) -> Outcome:
@@ -136,13 +226,13 @@ class Context:
             return Outcome(OutcomeKind.NO_OP, Category.NOTHING_TO_DO, flags=Flag.CLOSED_IN_HANDLER)
         return Outcome(OutcomeKind.DELIVERED, Category.OK, flags=Flag.CLOSED_IN_HANDLER)
 
-    def _closed(self, closed: Closed, no_op: bool) -> None:
+    def _closed(self, closed: Closed, outcome: Outcome) -> None:
         if closed is not Closed.APPLIED:
             raise LeaseLost(
                 f"delivery {self.delivery_id} is no longer leased to this attempt",
                 hint="roll back the transaction",
             )
-        self._outcome = self._success(no_op)
+        self._outcome = outcome
 
 
 def current_context() -> Context | None:

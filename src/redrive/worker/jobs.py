@@ -35,7 +35,7 @@ from redrive.domain.signals import NoOp, Permanent, Retry, Unknown
 from redrive.errors import ConfigError, RedriveError
 from redrive.process.running_job import RUNNING_JOB
 from redrive.worker import children
-from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context
+from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context, JobControl
 from redrive.worker.context import LeaseLost as LeaseLost  # re-exported for compatibility with 0.3.0
 from redrive.worker.django import drop_broken_connections, fresh_connections
 from redrive.worker.error_details import InvalidArguments, location_of, message_of, package_of
@@ -59,6 +59,7 @@ LATE_S: Final = 0.5
 
 WasClosed = Callable[[Lease], Awaitable[bool]]
 Stopped = Callable[[Lease], bool]
+Call = Callable[[Context, Any, LeaseGuard], Awaitable[Outcome | None]]
 
 
 Function = Callable[[Context, Any], Any]
@@ -78,6 +79,8 @@ class HandlerOptions(TypedDict, total=False):
     envelope_version: int
     idempotent: bool
     store_error_message: bool
+    store_result: bool
+    isolate: bool
 
 
 class JobHandler:
@@ -105,6 +108,9 @@ class JobHandler:
         stopped: Stopped,
         idempotent: bool = False,
         store_error_message: bool = False,
+        store_result: bool = False,
+        isolate: bool = False,
+        control: JobControl | None = None,
     ) -> None:
         self.name = name
         self.function = function
@@ -114,6 +120,11 @@ class JobHandler:
         self.write_version = write_version
         self.confirm = confirm
         self.idempotent = idempotent
+        self.isolate = isolate
+        self.store_result = store_result
+        self.dump_result: Callable[[Any], object] | None = None
+        """Converts a return value to plain JSON types. Set for typed tasks."""
+        self._control = control
         self._store_error_message = store_error_message
         self._package = package_of(function)
         self._outcomes = outcomes
@@ -140,7 +151,9 @@ class JobHandler:
         """The settings that a worker stores in the ledger when it starts."""
         return Grant(self.name, self.write_version, self.policy, self.idempotent)
 
-    async def execute(self, lease: Lease, guard: LeaseGuard) -> Outcome | None:
+    async def execute(self, lease: Lease, guard: LeaseGuard, call: Call | None = None) -> Outcome | None:
+        """Run one attempt. ``call`` replaces calling the function in this process."""
+        call = call or self._call
         try:
             payload = self.decoders.decode(
                 lease.envelope_version, lease.content_type, lease.payload, lease.payload_hash
@@ -148,17 +161,19 @@ class JobHandler:
         except Undecodable as exc:
             _log.error("%s: %s", to_text("dlv", lease.delivery_id), exc)
             return _UNDECODABLE
-        context = Context(lease, guard, self._close_in, self._close_in_async)
+        context = Context(lease, guard, self._close_in, self._close_in_async, self._control)
         HANDLER.set(self.name)
         RUNNING_JOB.set(weakref.ref(context))
         try:
             if guard.on_unknown is not OnUnknown.CONFIRM:
-                return await self._call(context, payload, guard)
-            return await self._confirm_and_call(context, payload, guard)
+                return await call(context, payload, guard)
+            return await self._confirm_and_call(call, context, payload, guard)
         finally:
             RUNNING_JOB.set(None)
+            if context._has_progress and self._control is not None:
+                await self._control.flush_progress(lease)
 
-    async def _confirm_and_call(self, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
+    async def _confirm_and_call(self, call: Call, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
         if self.confirm is None:
             _log.error("handler %s has no confirm function, but the job's retry policy requires one", self.name)
             return OWN_FAULT
@@ -166,7 +181,7 @@ class JobHandler:
         if verdict is not None:
             return verdict
         # None means that the lease appears to have expired. Still try to record the confirm function's result.
-        return ruled_out(await self._call(context, payload, guard) or OWN_FAULT)
+        return ruled_out(await call(context, payload, guard) or OWN_FAULT)
 
     async def _call(self, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
         """Call the handler. If it could not be called, return None or an outcome that does not count as an attempt."""
@@ -213,7 +228,7 @@ class JobHandler:
                 # The lease may have expired while waiting for a thread, or while the process was suspended.
                 if not guard.holds():
                     return _LEASE_GONE, None
-                if time.monotonic() >= asked + LATE_S and self._is_stopped(context._lease):
+                if time.monotonic() >= asked + LATE_S and self.is_stopped(context._lease):
                     return _STOPPED, None
                 with fresh_connections():
                     guard.start()
@@ -259,7 +274,8 @@ class JobHandler:
         self._tell(logging.ERROR, context, "could not be called", exc)
         return OWN_FAULT
 
-    def _is_stopped(self, lease: Lease) -> bool:
+    def is_stopped(self, lease: Lease) -> bool:
+        """Query whether a pause or block applies to the lease."""
         try:
             return self._stopped(lease)
         except RedriveError as exc:
@@ -271,7 +287,9 @@ class JobHandler:
             return await self._raised(context, meant)
         closed = context._outcome
         if closed is None:
-            return DELIVERED
+            return DELIVERED if value is None else context._with_result(DELIVERED, value)
+        if self.store_result and value is not None and closed.result is None:
+            self._tell(logging.WARNING, context, "returned a value too late to store; use close_in(result=...)")
         if await self._was_closed(context._lease):
             return closed
         self._tell(logging.ERROR, context, "called close_in, and its transaction was never committed")

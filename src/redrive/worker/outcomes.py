@@ -10,13 +10,13 @@ from types import AsyncGeneratorType, GeneratorType
 from typing import Final
 
 from redrive.domain.outcome import CONFIRM_FAILED, NO_OP, Category, Flag, Outcome, OutcomeKind, confirmed
-from redrive.domain.signals import NoOp, Permanent, Postponed, Retry, Unknown
+from redrive.domain.signals import NoOp, Permanent, Postponed, Retry, Snooze, Unknown
 from redrive.errors import ConfigError, RedriveError
 
 RAISED: Final = Outcome(OutcomeKind.RETRYABLE, Category.HANDLER_ERROR)
 TIMED_OUT: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_TIMEOUT)
 _UNKNOWN: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_ERROR)
-SIGNALS: Final = (Retry, Permanent, NoOp, Unknown)
+SIGNALS: Final = (Retry, Snooze, Permanent, NoOp, Unknown)
 _NOT_RUN: Final = (GeneratorType, AsyncGeneratorType, map, filter)
 """Lazy iterators, which do no work unless consumed."""
 
@@ -44,6 +44,9 @@ def error_name(exc: BaseException) -> str:
 
 def outcome_of(signal: BaseException) -> Outcome:
     """Map an exception raised by a handler to an outcome."""
+    if isinstance(signal, Snooze):
+        flags = Flag.TOLD_TO_WAIT | Flag.SNOOZED
+        return Outcome(OutcomeKind.RETRYABLE, Category.RETRY_REQUESTED, retry_after_us=signal.after_us, flags=flags)
     if isinstance(signal, Retry):
         return Outcome(
             OutcomeKind.RETRYABLE,

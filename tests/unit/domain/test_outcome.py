@@ -81,6 +81,7 @@ def test_numbers_that_are_stored() -> None:
         "CLOSED_IN_HANDLER": 16,
         "RULED_OUT": 32,
         "TOLD_TO_WAIT": 64,
+        "SNOOZED": 128,
     }
 
 
@@ -129,6 +130,9 @@ def test_an_outcome_says_only_what_it_was_told() -> None:
         "disable_destination": False,
         "block_destination": False,
         "error": None,
+        "location": None,
+        "message": None,
+        "result": None,
     }
     with pytest.raises(dataclasses.FrozenInstanceError):
         plain.status = 500  # type: ignore[misc]

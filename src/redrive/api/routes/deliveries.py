@@ -13,9 +13,11 @@ from redrive.api.route import Row
 from redrive.api.routes.pagination import After, Limit, Reason, Which, common, with_filters
 from redrive.domain.actor import Role
 from redrive.domain.delivery import Disposition
+from redrive.domain.results import JobProgress
 from redrive.insight.explanation import Explanation
 from redrive.ledger.queries.filters import DeliveryFilter
 from redrive.ledger.records import AttemptView, DeliveryView, TimelineEntry
+from redrive.operations.results import JobResult
 
 _STATE: Final = one_of({one.label: one for one in Disposition})
 State = Annotated[Disposition, Kind(_STATE.schema, _STATE.read)]
@@ -83,6 +85,23 @@ def show_payload(caller: Caller, given: OneDelivery) -> Payload:
     return Payload(content_type, base64.b64encode(body).decode())
 
 
+def show_result(caller: Caller, given: OneDelivery) -> JobResult:
+    """Get a job's state and stored return value. Each read is recorded in the audit log."""
+    return caller.app.operations.result(given.delivery, actor=caller.actor)
+
+
+@dataclass(frozen=True, slots=True)
+class LatestProgress:
+    """The progress of a job's latest attempt."""
+
+    progress: JobProgress | None
+
+
+def show_progress(caller: Caller, given: OneDelivery) -> LatestProgress:
+    """Get the progress that a job's latest attempt reported."""
+    return LatestProgress(caller.app.operations.progress(given.delivery))
+
+
 @dataclass(frozen=True, slots=True)
 class Decision:
     """A request to cancel, hold or release a delivery."""
@@ -125,6 +144,8 @@ ROUTES: Final = (
     Row("GET", "/deliveries/{delivery}/timeline", show_timeline, Role.VIEWER),
     Row("GET", "/deliveries/{delivery}/attempts", list_attempts, Role.VIEWER),
     Row("GET", "/deliveries/{delivery}/payload", show_payload, Role.OPERATOR),
+    Row("GET", "/deliveries/{delivery}/result", show_result, Role.OPERATOR),
+    Row("GET", "/deliveries/{delivery}/progress", show_progress, Role.VIEWER),
     Row("POST", "/deliveries/{delivery}/cancel", cancel_delivery, Role.OPERATOR),
     Row("POST", "/deliveries/{delivery}/hold", hold_delivery, Role.OPERATOR),
     Row("POST", "/deliveries/{delivery}/release", release_delivery, Role.OPERATOR),

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import asdict
 from typing import Annotated, Any
 
 import typer
@@ -26,6 +28,7 @@ from redrive.cli.output import ago, safe, utc, when
 from redrive.cli.session import Session
 from redrive.cli.values import read_seconds
 from redrive.domain.effect import Ambiguity
+from redrive.errors import InvalidInput, ResultUnavailable
 from redrive.insight.explanation import last_result, request_count
 from redrive.ledger.limits.pauses import Board
 from redrive.ledger.records import DeliveryView
@@ -148,8 +151,14 @@ def show(
     session: Session,
     delivery: Id,
     payload: Annotated[bool, typer.Option("--payload", help="Print only the raw payload; the read is audited")] = False,
+    result: Annotated[bool, typer.Option("--result", help="Print only the job's result; the read is audited")] = False,
 ) -> int | None:
     """Show a delivery's current state."""
+    if payload and result:
+        raise InvalidInput("--payload and --result cannot be used together", param="result")
+    if result:
+        _result(session, delivery)
+        return 0
     if payload:
         _payload(session, delivery)
         return 0
@@ -180,9 +189,21 @@ def show(
         ("effect", f"{view.effect}{f' ({view.ambiguity})' if view.ambiguity else ''}".replace("_", " ")),
         ("content type", view.content_type),
     ]
+    if view.disposition == "leased" and (progress := operations.progress(delivery)):
+        pairs.append(("progress", str(progress)))
     session.out.facts(pairs)
     session.out.note(f"full history: redrive delivery timeline {view.id}")
     return 0
+
+
+def _result(session: Session, delivery: str) -> None:
+    found = session.operations.result(delivery, actor=session.actor)
+    if not session.out.is_table:
+        session.out.document(asdict(found))
+    elif found.omitted or found.state not in ("delivered", "no_op"):
+        raise ResultUnavailable(f"job {delivery} has no result: {found.omitted or f'it is {found.state}'}")
+    else:
+        session.out.raw(json.dumps(found.value))
 
 
 def _payload(session: Session, delivery: str) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
@@ -75,6 +76,8 @@ def show(visit: Visit) -> Response:
         may=may(view, policy, repeats),
         policy=policy,
         size=operations.payload_size(view.id),
+        has_result=operations.has_result(view.id),
+        progress=operations.progress(view.id),
         attempts=attempts,
         badges=_badges(view, attempts, entries),
         risk=AMBIGUITY_TEXT.get(view.ambiguity or ""),
@@ -101,6 +104,16 @@ def payload(visit: Visit) -> Response:
     _, body = visit.app.operations.payload(view.id, actor=visit.actor)
     text = body[:_MAX_PAYLOAD].decode(errors="backslashreplace")
     return visit.page("payload.html", "deliveries", "Payload", view=view, text=text, size=len(body), limit=_MAX_PAYLOAD)
+
+
+def result(visit: Visit) -> Response:
+    """Show the job's return value. Like :func:`payload`, this is an audited POST."""
+    view, _ = _form_target(visit)
+    found = visit.app.operations.result(view.id, actor=visit.actor)
+    text = json.dumps(found.value, ensure_ascii=False)
+    return visit.page(
+        "result.html", "deliveries", "Result", view=view, text=text, omitted=found.omitted, limit=_MAX_PAYLOAD
+    )
 
 
 def download(visit: Visit) -> Response:

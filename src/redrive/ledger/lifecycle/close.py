@@ -6,7 +6,7 @@ All functions run in the caller's transaction.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple
@@ -86,6 +86,12 @@ def _attempt_row(c: Closing, now: int, worker: int | None, next_at: int | None, 
         o.location,
         o.message,
     )
+
+
+def store_results(tx: Tx, closings: Iterable[Closing]) -> None:
+    """Store the return values of successes that this transaction has recorded."""
+    if rows := [(c.seq, result.json, result.omitted) for c in closings if (result := c.outcome.result)]:
+        tx.many(sql("result_insert"), rows)
 
 
 def close_one(tx: Tx, now: int, worker: int | None, c: Closing, row: StateRow | None = None) -> Closed:
@@ -217,6 +223,7 @@ def _apply(
             started_at=row.started_at,
         )
         tx.post(sql("attempt_insert"), _attempt_row(deferred, now, worker, next_at, decision.flags | late))
+        store_results(tx, [c])
         if row.destination and blocks(c.outcome):
             _block(tx, now, c, row, policy)
         if decision.flags & Flag.RECEIVER_DUPLICATE:
@@ -333,6 +340,7 @@ def _late(tx: Tx, now: int, c: Closing, row: StateRow) -> Closed:
     if decision is not None and decision.disposition != row.disposition:
         end_waiting(tx, c.seq, row, decision.disposition, c.outcome.category, ambiguous=False)
         note(tx, now, c.seq, f"late_{c.outcome.kind}", row.generation, c.fence, c.outcome.category)
+        store_results(tx, [c])
         return Closed.LATE_ACCEPTED
     kind = f"evidence_{c.outcome.kind}"
     for known in (kind, f"late_{c.outcome.kind}"):

@@ -41,6 +41,8 @@ _PARTS: Final = (
     "purge_repeat",
     "purge_repeat_count",
     "purge_pending_key",
+    "purge_result",
+    "purge_progress",
     "purge_state",
     "purge_delivery",
 )

@@ -7,7 +7,7 @@ from typing import Final
 
 from redrive.domain.delivery import AFTER_SUCCESS, Closed, Closing
 from redrive.domain.outcome import SUCCESS, Flag, OutcomeKind
-from redrive.ledger.lifecycle.close import StateRow, close_one, lock_blocked_gates
+from redrive.ledger.lifecycle.close import StateRow, close_one, lock_blocked_gates, store_results
 from redrive.ledger.postgres.statements import array
 from redrive.ledger.postgres.tx import PostgresTx
 from redrive.ledger.statements import sql, steady
@@ -45,8 +45,10 @@ def close_group(tx: PostgresTx, worker: int, group: Group, closings: Sequence[Cl
         (worker, *arrays, str(kind), str(category), status, flags, int(AFTER_SUCCESS[kind])),
     )
     if len(done) == len(ends):
+        store_results(tx, closings)
         return {end[:2] for end in ends}
     closed = set(done)
+    store_results(tx, (c for c in closings if c.seq in closed))
     return {(c.seq, c.fence) for c in closings if c.seq in closed}
 
 

@@ -162,8 +162,11 @@ class HotPath:
     def _close_group(
         self, conn: psycopg.Connection[Any], worker: int, group: closing.Group, members: Sequence[Closing]
     ) -> set[tuple[int, int]]:
+        has_results = any(c.outcome.result for c in members)  # they need a second statement in the same transaction
         try:
-            return self._statement(conn, "close", lambda tx: closing.close_group(tx, worker, group, members))
+            return self._statement(
+                conn, "close", lambda tx: closing.close_group(tx, worker, group, members), framed=has_results
+            )
         except Exception as exc:
             if state_of(exc) != LOCK_NOT_AVAILABLE:
                 raise

@@ -37,6 +37,7 @@ _FLAG_TEXT: Final = {
     "closed_in_handler": "recorded in the handler's own transaction",
     "ruled_out": "no earlier attempt had taken effect",
     "told_to_wait": "rate limited, does not count as an attempt",
+    "snoozed": "snoozed, does not count as an attempt",
 }
 
 
@@ -209,7 +210,7 @@ class _Timeline:
         by = f" by {a.worker}" if a.worker else ""
         common = {"generation": a.generation, "fence": a.fence, "number": a.number}
         self.add(a.started_at, "reserved", f"{what} started{by}", rank=0, attempt=a.id, worker=a.worker, **common)
-        notes = [_FLAG_TEXT.get(flag, flag) for flag in a.flags]
+        notes = [_FLAG_TEXT.get(flag, flag) for flag in a.flags if flag != "told_to_wait" or "snoozed" not in a.flags]
         said = f" ({', '.join(notes)})" if notes else ""
         detail = result_text(a.category, a.status, a.error, a.location)
         self.add(

@@ -40,7 +40,7 @@ FROM (
   WHERE (SELECT destination FROM {schema}.delivery WHERE seq = i.seq) = $1::text
 ) AS d
 CROSS JOIN LATERAL (SELECT * FROM {schema}.attempt a WHERE a.seq = d.seq OFFSET 0) AS a
-WHERE a.ended_at >= $3::bigint
+WHERE a.ended_at >= $3::bigint AND a.flags & 128 = 0  -- a snooze is not a failure
 
 -- name: overview_attempts (sqlite)
 SELECT a.ended_at, a.outcome, a.category, a.status, a.duration, a.worker
@@ -58,7 +58,7 @@ FROM (
   WHERE (SELECT destination FROM delivery WHERE seq = i.seq) = ?1
 ) d
 CROSS JOIN attempt a ON a.seq = d.seq
-WHERE a.ended_at >= ?3
+WHERE a.ended_at >= ?3 AND a.flags & 128 = 0
 
 -- name: overview_went_out
 -- Release time and state of a replay's latest items. $1 redrive $2 the replay's cursor $3 limit

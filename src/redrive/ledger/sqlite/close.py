@@ -8,7 +8,7 @@ from typing import Final
 
 from redrive.domain.delivery import AFTER_SUCCESS, Closed, Closing
 from redrive.domain.outcome import SUCCESS, Flag
-from redrive.ledger.lifecycle.close import close_one
+from redrive.ledger.lifecycle.close import close_one, store_results
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
 
@@ -22,6 +22,7 @@ def close(tx: RawTx, now: int, worker: int, closings: Sequence[Closing]) -> list
     short = [c for c, is_plain in zip(closings, plain, strict=True) if is_plain]
     if not short or not _close_successes(tx, now, short):
         return [close_one(tx, now, worker, c) for c in closings]
+    store_results(tx, short)
     return [
         Closed.APPLIED if is_plain else close_one(tx, now, worker, c)
         for c, is_plain in zip(closings, plain, strict=True)

@@ -1,0 +1,64 @@
+"""The return value and progress of a job."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from redrive.domain.payload import canonical_json
+from redrive.errors import InvalidInput
+
+MAX_PROGRESS_MESSAGE: Final = 200
+_MAX_COUNT: Final = 2**63 - 1
+
+
+@dataclass(frozen=True, slots=True)
+class EncodedResult:
+    """A return value as JSON, or the reason that it cannot be stored."""
+
+    json: str | None = field(default=None, repr=False)
+    omitted: str | None = None
+
+
+def encode_result(value: object, max_bytes: int, to_plain: Callable[[Any], object] | None = None) -> EncodedResult:
+    """Encode a return value, first converting it with ``to_plain``. Never raises, because the job has succeeded."""
+    try:
+        body = canonical_json(value if to_plain is None else to_plain(value))
+    except Exception:  # the exception's message may quote the value
+        annotation = "" if to_plain is None else " with the task's return annotation"
+        return EncodedResult(omitted=f"the returned {type(value).__name__} cannot be serialized as JSON{annotation}")
+    if len(body) > max_bytes:
+        return EncodedResult(omitted=f"its {len(body):,} bytes exceed max_payload_bytes ({max_bytes:,})")
+    return EncodedResult(body.decode())
+
+
+@dataclass(frozen=True, slots=True)
+class JobProgress:
+    """The progress that a job reported with ``ctx.progress``."""
+
+    done: int
+    """Units of work completed."""
+    total: int | None
+    """Total units of work, if known."""
+    message: str
+    """Description of the current step, or an empty string."""
+
+    def __str__(self) -> str:
+        text = f"{self.done:,}"
+        if self.total:
+            text += f" of {self.total:,} ({100 * self.done // self.total}%)"
+        return f"{text}: {self.message}" if self.message else text
+
+
+def check_progress(done: int, total: int | None, message: str) -> JobProgress:
+    """Validate a progress report, and reduce its message to text that both databases can store."""
+    for name, count in (("done", done), ("total", 0 if total is None else total)):
+        if not (isinstance(count, int) and 0 <= count <= _MAX_COUNT):
+            raise InvalidInput(
+                f"{name} must be a non-negative 64-bit integer", param=name, hint="for example ctx.progress(25, 100)"
+            )
+    text = str(message)[:MAX_PROGRESS_MESSAGE]
+    if not text.isprintable():
+        text = "".join(character if character.isprintable() else " " for character in text)
+    return JobProgress(int(done), None if total is None else int(total), text)

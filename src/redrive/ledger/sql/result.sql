@@ -1,0 +1,46 @@
+-- The return values and progress of jobs.
+
+-- name: result_insert
+-- $1 seq $2 JSON $3 the reason that there is no JSON
+INSERT INTO {schema}.job_result (seq, value, omitted) VALUES ($1::bigint, $2::text, $3::text)
+
+-- name: result_find
+SELECT value, omitted FROM {schema}.job_result WHERE seq = $1::bigint
+
+-- name: result_exists
+SELECT 1 FROM {schema}.job_result WHERE seq = $1::bigint
+
+-- name: job_state
+-- Read without a lock, for polling. $1 seq
+SELECT disposition, fence, leased_until, cancel_requested FROM {schema}.delivery_state WHERE seq = $1::bigint
+
+-- name: progress_set
+-- Store progress, unless the attempt has ended or a later report is already stored.
+-- $1 seq $2 fence $3 revision $4 done $5 total $6 message
+INSERT INTO {schema}.job_progress (seq, fence, revision, done, total, message)
+SELECT seq, fence, $3::bigint, $4::bigint, $5::bigint, $6::text
+FROM {schema}.delivery_state WHERE seq = $1::bigint AND fence = $2::bigint AND disposition + 0 = 1
+ON CONFLICT (seq) DO UPDATE
+SET fence = excluded.fence, revision = excluded.revision, done = excluded.done, total = excluded.total,
+    message = excluded.message
+WHERE (excluded.fence, excluded.revision) > (job_progress.fence, job_progress.revision)
+
+-- name: progress_find
+-- The progress of a delivery's latest attempt. $1 seq
+SELECT p.done, p.total, p.message
+FROM {schema}.job_progress p JOIN {schema}.delivery_state s ON s.seq = p.seq AND s.fence = p.fence
+WHERE p.seq = $1::bigint
+
+-- name: purge_result (postgres)
+-- $1 seqs
+DELETE FROM {schema}.job_result WHERE seq = ANY ($1::text::bigint[])
+
+-- name: purge_result (sqlite)
+DELETE FROM job_result WHERE seq IN (SELECT value FROM json_each(?1))
+
+-- name: purge_progress (postgres)
+-- $1 seqs
+DELETE FROM {schema}.job_progress WHERE seq = ANY ($1::text::bigint[])
+
+-- name: purge_progress (sqlite)
+DELETE FROM job_progress WHERE seq IN (SELECT value FROM json_each(?1))

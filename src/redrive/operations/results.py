@@ -1,0 +1,125 @@
+"""Reading and waiting for the results of jobs."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import math
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from datetime import timedelta
+from functools import partial
+from typing import Any, Final
+
+from redrive.domain.delivery import Disposition
+from redrive.domain.values import duration_us
+from redrive.errors import JobCancelled, JobFailed, ResultTimeout, ResultUnavailable
+from redrive.ledger.base import Ledger
+from redrive.ledger.queries import timeline
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+
+_FIRST_POLL_S: Final = 0.005
+_MAX_POLL_S: Final = 0.5
+
+
+@dataclass(frozen=True, slots=True)
+class JobResult:
+    """A job's state and stored return value."""
+
+    state: str
+    """``waiting``, ``leased``, ``delivered``, ``no_op``, ``dead`` or ``cancelled``."""
+    value: Any = field(repr=False)
+    """The return value, if the job succeeded and stored one."""
+    omitted: str | None
+    """The reason that the return value could not be stored, if any."""
+
+
+def read_result(tx: Tx, delivery_id: str) -> JobResult:
+    """Read a job's state and return value. Raises :class:`NotFound` if it does not exist or was deleted."""
+    seq = timeline.find(tx, delivery_id)
+    state = timeline.show(tx, seq).disposition
+    value, omitted = next(iter(tx.rows(sql("result_find"), (seq,))), (None, None))
+    return JobResult(state, None if value is None else json.loads(value), omitted)
+
+
+class Results:
+    """Waits for the return values of jobs. To read one without waiting, use ``app.operations.result``."""
+
+    def __init__(self, ledger: Ledger, run_pending: Callable[[], Awaitable[None]] | None = None) -> None:
+        self._ledger = ledger
+        self._run_pending = run_pending  # set in a sandbox, which has no worker to wait for
+
+    def wait(self, delivery_id: str, timeout: float | timedelta | str | None = None) -> Any:
+        """Wait until a job has finished, including its retries, and return its result.
+
+        Args:
+            delivery_id: The job's delivery ID.
+            timeout: Maximum wait: seconds, a timedelta or a string such as ``"10s"``. No limit by default.
+
+        Returns:
+            The return value, or None if the handler does not store results.
+
+        Raises:
+            JobFailed: The job was dead-lettered.
+            JobCancelled: The job was cancelled.
+            ResultTimeout: The job is still unfinished. It is not cancelled.
+            ResultUnavailable: The job succeeded, but its return value could not be stored.
+            NotFound: The job does not exist, is not committed yet or was deleted by ledger retention.
+        """
+        if self._run_pending is not None:
+            with ThreadPoolExecutor(1) as thread:  # this thread may already have an event loop
+                return thread.submit(asyncio.run, self.wait_async(delivery_id, timeout)).result()
+        for pause in _pauses(timeout):
+            if self._ledger.peek_sync(partial(_is_finished, delivery_id)):
+                break
+            time.sleep(pause)
+        return self._ledger.read_sync(partial(_value, delivery_id))
+
+    async def wait_async(self, delivery_id: str, timeout: float | timedelta | str | None = None) -> Any:
+        """Wait for a job's result without blocking the event loop. See :meth:`wait`."""
+        for pause in _pauses(timeout):
+            if await self._ledger.read(partial(_is_finished, delivery_id)):
+                break
+            if self._run_pending is not None:
+                await self._run_pending()
+                break
+            await asyncio.sleep(pause)
+        return await self._ledger.read(partial(_value, delivery_id))
+
+
+def _pauses(timeout: float | timedelta | str | None) -> Iterator[float]:
+    """Yield growing polling intervals, in seconds, until the timeout has passed."""
+    deadline = math.inf if timeout is None else time.monotonic() + duration_us(timeout, "timeout") / 1e6
+    pause = _FIRST_POLL_S
+    while (left := deadline - time.monotonic()) > 0:
+        yield min(pause, left)
+        pause = min(pause * 1.5, _MAX_POLL_S)
+
+
+def _is_finished(delivery_id: str, tx: Tx) -> bool:
+    rows = tx.rows(sql("job_state"), (timeline.find(tx, delivery_id),))
+    return not rows or Disposition(rows[0][0]).terminal
+
+
+def _value(delivery_id: str, tx: Tx) -> Any:
+    """Return a successful job's value, or raise the error that explains why there is none."""
+    result = read_result(tx, delivery_id)
+    hint = f"for details, run: redrive why {delivery_id}"
+    if result.state == "dead":
+        view = timeline.show(tx, timeline.find(tx, delivery_id))
+        last = timeline.result_text(view.last_category or "-", view.last_status, view.last_error, view.last_location)
+        raise JobFailed(f"job {delivery_id} ({view.handler}) was dead-lettered; last outcome: {last}", hint=hint)
+    if result.state == "cancelled":
+        raise JobCancelled(f"job {delivery_id} was cancelled", hint=hint)
+    if result.state in ("waiting", "leased"):
+        state = "running" if result.state == "leased" else "pending"
+        raise ResultTimeout(f"timed out waiting for job {delivery_id}, which is still {state}", hint=hint)
+    if result.omitted is not None:
+        raise ResultUnavailable(
+            f"job {delivery_id} succeeded, but its result was not stored: {result.omitted}",
+            hint="save the data elsewhere and return a reference to it",
+        )
+    return result.value

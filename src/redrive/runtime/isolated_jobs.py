@@ -1,0 +1,170 @@
+"""Runs ``isolate=True`` handlers in child processes, which are reused until they time out, crash or become idle."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from redrive.domain.delivery import Lease
+from redrive.domain.outcome import OWN_FAULT, THROTTLED, Category, Outcome, OutcomeKind
+from redrive.domain.ports import Handler, LeaseGuard
+from redrive.errors import ConfigError
+from redrive.process.threads import to_daemon_thread
+from redrive.runtime import main_guard
+from redrive.runtime.isolation import IDLE_S, NEEDED, START_S, launch_of, spec_of
+from redrive.runtime.job_process import JobProcess
+from redrive.worker.context import Context
+from redrive.worker.jobs import JobHandler
+from redrive.worker.outcomes import TIMED_OUT
+
+if TYPE_CHECKING:
+    from redrive.runtime.application import Application
+
+_EXIT_S: Final = 5.0
+"""Seconds that an idle child gets to run its shutdown code."""
+_CRASHED: Final = Outcome(OutcomeKind.UNKNOWN, Category.HANDLER_ERROR, error="ProcessExited")
+_log = logging.getLogger("redrive.jobs")
+
+
+@contextlib.asynccontextmanager
+async def isolated_handlers(
+    app: Application, jobs: Mapping[str, JobHandler], command: Sequence[str] | None
+) -> AsyncIterator[dict[str, Handler]]:
+    """Yield a replacement for each of ``jobs`` that sets ``isolate``, and stop their processes on exit.
+
+    Raises:
+        ConfigError: A child process could not import the application.
+    """
+    jobs = {name: job for name, job in jobs.items() if job.isolate and app.worker_settings.runs(name)}
+    launch = None
+    if jobs and not app.is_sandboxed and (launch := launch_of(app, command, IDLE_S)) is None:
+        why = main_guard.repeats() if spec_of(app) else None
+        raise ConfigError(
+            f"handler {min(jobs)!r} sets isolate=True, but a child process cannot import the application",
+            param="isolate",
+            hint=f"{why}. {main_guard.GUARD}" if why else NEEDED,
+        )
+    pool = _Pool(partial(JobProcess, app, jobs, launch))
+    try:
+        yield {name: _IsolatedHandler(job, pool) for name, job in jobs.items()}
+    finally:
+        await pool.close()
+
+
+class _Pool:
+    """The child processes of one worker. The worker's slots limit their number."""
+
+    def __init__(self, start: Callable[[], JobProcess]) -> None:
+        self._start = start
+        self._idle: dict[JobProcess, asyncio.TimerHandle] = {}
+        self._stopping: set[asyncio.Task[str]] = set()
+
+    def reuse(self) -> JobProcess | None:
+        """Take the most recently used idle process, if there is one."""
+        while self._idle:
+            process, timer = self._idle.popitem()
+            timer.cancel()
+            if process.is_alive:
+                return process
+            self.stop(process)
+        return None
+
+    async def start(self) -> JobProcess:
+        """Start a process and wait until it has loaded the application. Raises :class:`OSError` on failure."""
+        process = self._start()
+        try:
+            async with asyncio.timeout(START_S):
+                await process.channel.receive()
+        except TimeoutError:
+            self.stop(process)
+            raise ChildProcessError(f"it did not load the application within {START_S:g} s") from None
+        except ConnectionError:
+            raise ChildProcessError(f"it exited with {await self.stop(process, _EXIT_S)}") from None
+        except BaseException:
+            self.stop(process)
+            raise
+        return process
+
+    def release(self, process: JobProcess) -> None:
+        """Keep a process for the next job."""
+        self._idle[process] = asyncio.get_running_loop().call_later(IDLE_S, self._retire, process)
+
+    def stop(self, process: JobProcess, grace_s: float = 0.0) -> asyncio.Future[str]:
+        """Stop a process in the background. The future's result describes its exit."""
+        task = asyncio.create_task(_stop(process, grace_s))
+        self._stopping.add(task)
+        task.add_done_callback(self._stopping.discard)
+        return asyncio.shield(task)
+
+    async def close(self) -> None:
+        """Stop the idle processes, and wait for all to exit."""
+        for process in list(self._idle):
+            self._retire(process)
+        await asyncio.gather(*self._stopping)
+
+    def _retire(self, process: JobProcess) -> None:
+        self._idle.pop(process).cancel()
+        self.stop(process, _EXIT_S)
+
+
+async def _stop(process: JobProcess, grace_s: float) -> str:
+    try:
+        return await to_daemon_thread(process.stop, grace_s)
+    except RuntimeError:  # out of threads, possibly because of this very job
+        return process.stop()
+
+
+class _IsolatedHandler:
+    """A job handler whose function runs in a child process. Its confirm function still runs in the worker."""
+
+    def __init__(self, job: JobHandler, pool: _Pool) -> None:
+        self.name = job.name
+        self.envelope_versions = job.envelope_versions
+        self._job = job
+        self._pool = pool
+
+    async def execute(self, lease: Lease, guard: LeaseGuard) -> Outcome | None:
+        return await self._job.execute(lease, guard, self._call)
+
+    async def _call(self, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
+        reused = self._pool.reuse()
+        try:
+            process = reused or await self._pool.start()
+        except OSError as exc:
+            _log.error("%s: cannot start a process for handler %s: %s", context.delivery_id, self.name, str(exc))
+            return OWN_FAULT
+        with contextlib.ExitStack() as unused:
+            unused.callback(self._pool.release, process)
+            # A pause may have begun, or the lease expired, while the process was starting.
+            if not reused and await to_daemon_thread(self._job.is_stopped, context._lease):
+                return THROTTLED
+            if not guard.holds():
+                return None
+            guard.start()
+            unused.pop_all()
+        return await self._run(process, context)
+
+    async def _run(self, process: JobProcess, context: Context) -> Outcome:
+        """Run an attempt. After a timeout or crash, return only once the process is dead, so no retry overlaps it."""
+        try:
+            async with asyncio.timeout(self._job.timeout_s):
+                await process.channel.send_lease(context._lease)
+                outcome = await process.channel.receive_outcome()
+        except TimeoutError:
+            await self._pool.stop(process)
+            _log.warning("%s: handler %s timed out, and its process was killed", context.delivery_id, self.name)
+            return TIMED_OUT
+        except ConnectionError:
+            message = f"the job's process exited with {await self._pool.stop(process)}"
+            _log.warning("%s: handler %s crashed: %s", context.delivery_id, self.name, message)
+            return replace(_CRASHED, message=message)
+        except BaseException:
+            self._pool.stop(process)
+            raise
+        self._pool.release(process)
+        return outcome

@@ -1,0 +1,66 @@
+"""The connection between a worker and the child process that runs its ``isolate=True`` jobs."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import json
+import socket
+from dataclasses import asdict
+from typing import Any, Final
+
+from redrive.domain.delivery import Lease
+from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
+from redrive.domain.results import EncodedResult
+from redrive.process import fork
+
+
+class Channel:
+    """A socket that carries lines of JSON. The child reports that it is ready, then sends one outcome per lease.
+
+    Methods raise :class:`ConnectionError` if the other process has exited.
+    """
+
+    _CHUNK: Final = 256 * 1024
+
+    def __init__(self, sock: socket.socket) -> None:
+        self._socket = sock
+        sock.setblocking(False)
+        sock.set_inheritable(False)
+        fork.in_child(sock, fork.detach)  # a forked copy would hide this process's exit from the other
+
+    async def send(self, message: object) -> None:
+        """Send one message."""
+        await asyncio.get_running_loop().sock_sendall(self._socket, json.dumps(message).encode() + b"\n")
+
+    async def receive(self) -> Any:
+        """Wait for one message."""
+        line = bytearray()
+        while not line.endswith(b"\n"):
+            if not (more := await asyncio.get_running_loop().sock_recv(self._socket, self._CHUNK)):
+                raise ConnectionResetError
+            line += more
+        return json.loads(line)
+
+    async def send_lease(self, lease: Lease) -> None:
+        """Ask the child to run an attempt."""
+        await self.send([{"base64": base64.b64encode(x).decode()} if isinstance(x, bytes) else x for x in lease])
+
+    async def receive_lease(self) -> Lease:
+        """Wait for the next attempt to run."""
+        return Lease._make(base64.b64decode(x["base64"]) if isinstance(x, dict) else x for x in await self.receive())
+
+    async def send_outcome(self, outcome: Outcome) -> None:
+        """Report an attempt's outcome to the worker."""
+        await self.send(asdict(outcome))
+
+    async def receive_outcome(self) -> Outcome:
+        """Wait for the running attempt's outcome."""
+        fields = await self.receive()
+        fields.update(
+            kind=OutcomeKind(fields["kind"]),
+            category=Category(fields["category"]),
+            flags=Flag(fields["flags"]),
+            result=fields["result"] and EncodedResult(**fields["result"]),
+        )
+        return Outcome(**fields)

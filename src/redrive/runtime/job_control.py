@@ -1,0 +1,59 @@
+"""The services behind a running job's result, progress and cancellation check."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from functools import partial
+
+from redrive.domain.delivery import Disposition, Lease
+from redrive.domain.identity import to_text
+from redrive.domain.results import EncodedResult, JobProgress, encode_result
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+from redrive.producer.producer import Producer
+from redrive.worker.jobs import JobHandler
+from redrive.worker.progress import ProgressWriter
+
+_log = logging.getLogger("redrive.jobs")
+
+
+class LedgerJobControl:
+    """Implements :class:`~redrive.worker.context.JobControl` with an application's ledger and size limit."""
+
+    def __init__(self, app: Producer, handlers: Mapping[str, JobHandler]) -> None:
+        self._app = app
+        self._handlers = handlers
+        self._progress = ProgressWriter(lambda: app.ledger)
+
+    def encode_result(self, lease: Lease, value: object) -> EncodedResult | None:
+        """Encode a return value, or return None if there is nothing to store."""
+        job = self._handlers[lease.handler]
+        if value is None or not job.store_result:
+            return None
+        result = encode_result(value, self._app.max_payload_bytes, job.dump_result)
+        if result.omitted is not None:
+            delivery = to_text("dlv", lease.delivery_id)
+            _log.warning("%s: the result of handler %s is not stored: %s", delivery, job.name, result.omitted)
+        return result
+
+    def report_progress(self, lease: Lease, progress: JobProgress) -> None:
+        """Queue a progress report."""
+        self._progress.report(lease, progress)
+
+    async def flush_progress(self, lease: Lease) -> None:
+        """Store an attempt's last progress report."""
+        await self._progress.flush(lease)
+
+    def cancel_requested(self, lease: Lease) -> bool:
+        """Query whether the delivery is cancelled, or will be unless its attempt succeeds."""
+        return self._app.ledger.peek_sync(partial(_cancel_requested, lease.seq))
+
+    async def cancel_requested_async(self, lease: Lease) -> bool:
+        """Run :meth:`cancel_requested` without blocking the event loop."""
+        return await self._app.ledger.read(partial(_cancel_requested, lease.seq))
+
+
+def _cancel_requested(seq: int, tx: Tx) -> bool:
+    rows = tx.rows(sql("job_state"), (seq,))
+    return any(requested or disposition == Disposition.CANCELLED for disposition, _, _, requested in rows)

@@ -1,0 +1,178 @@
+"""A child process that runs ``isolate=True`` jobs one at a time. The worker keeps the lease and records the outcome."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import multiprocessing
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from redrive import logs
+from redrive.domain.delivery import Disposition, Lease
+from redrive.domain.outcome import OWN_FAULT
+from redrive.domain.ports import LeaseGuard
+from redrive.errors import LedgerError
+from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.tx import Tx
+from redrive.process import fork, group_killer
+from redrive.runtime.isolation import Launch
+from redrive.runtime.job_channel import Channel
+from redrive.worker import children
+from redrive.worker.jobs import JobHandler
+
+if TYPE_CHECKING:
+    from redrive.runtime.application import Application
+
+_CHANNEL_FD: Final = "_REDRIVE_JOB_CHANNEL"
+_KILLER_S: Final = 5.0
+"""Seconds to wait for the group killer before killing the group directly."""
+
+
+class JobProcess:
+    """The worker's handle on a child process, whose process group dies when this handle or the worker does.
+
+    ``launch`` starts a new interpreter, which shares no connection or lock with the worker's threads. If it is None,
+    the child is forked instead, so that it keeps a test's mocks and clock.
+    """
+
+    def __init__(self, app: Application, jobs: Mapping[str, JobHandler], launch: Launch | None) -> None:
+        with contextlib.ExitStack() as ours, contextlib.ExitStack() as theirs:
+
+            def connect() -> tuple[socket.socket, socket.socket]:
+                near, far = socket.socketpair()
+                fork.in_child(near, fork.detach)
+                return ours.enter_context(near), theirs.enter_context(far)
+
+            self._lifeline, watched = connect()
+            self._socket, channel = connect()
+            self.channel = Channel(self._socket)
+            self._killer = subprocess.Popen(  # noqa: S603 - the command is our own
+                [sys.executable, "-I", "-S", group_killer.__file__], stdin=watched.fileno(), process_group=0
+            )
+            ours.callback(self._kill_group)
+            self._child: subprocess.Popen[bytes] | _Forked
+            if launch is None:
+                self._child = _Forked(partial(serve, app, jobs, channel), self._killer.pid)
+            else:
+                hello, parent_pipe = connect()
+                self._child = subprocess.Popen(  # noqa: S603
+                    list(launch.command(parent_pipe.fileno())),
+                    pass_fds=(parent_pipe.fileno(), channel.fileno()),
+                    env={**os.environ, **launch.environment, _CHANNEL_FD: str(channel.fileno())},
+                    stdin=subprocess.DEVNULL,
+                    process_group=self._killer.pid,
+                )
+                theirs.close()
+                with contextlib.suppress(OSError):  # the channel reports an early exit
+                    hello.sendall(launch.hello)
+            self._resources = ours.pop_all()
+
+    @property
+    def is_alive(self) -> bool:
+        """Whether the child is still running."""
+        return self._child.poll() is None
+
+    def stop(self, grace_s: float = 0.0) -> str:
+        """Give the child ``grace_s`` seconds to exit, kill it and its descendants, and describe its exit. Blocks."""
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_WR)
+        deadline = time.monotonic() + grace_s
+        while self.is_alive and time.monotonic() < deadline:
+            time.sleep(0.005)
+        self._resources.close()
+        self._child.kill()  # in case it has left the group
+        while (status := self._child.poll()) is None:
+            time.sleep(0.005)
+        return f"signal {-status} ({signal.strsignal(-status)})" if status < 0 else f"status {status}"
+
+    def _kill_group(self) -> None:
+        with contextlib.suppress(OSError):
+            self._lifeline.shutdown(socket.SHUT_WR)
+            self._lifeline.settimeout(_KILLER_S)
+            self._lifeline.recv(1)  # returns when the killer has exited
+        with contextlib.suppress(OSError):
+            os.killpg(self._killer.pid, signal.SIGKILL)  # the ID cannot be reused until the wait below
+        self._killer.wait()
+
+
+class _Forked:
+    """A forked child, with the methods of ``Popen`` that :class:`JobProcess` uses."""
+
+    def __init__(self, run: Callable[[], Coroutine[None, None, None]], group: int) -> None:
+        def main() -> None:
+            os.setpgid(0, group)
+            asyncio.run(run())
+            children.exit_child()
+
+        self._process = multiprocessing.get_context("fork").Process(target=main)
+        with ThreadPoolExecutor(1) as thread:  # a new thread has no event loop or thread-local connections
+            thread.submit(self._process.start).result()
+
+    def poll(self) -> int | None:
+        return self._process.exitcode
+
+    def kill(self) -> None:
+        self._process.kill()
+
+
+def inherited_channel() -> socket.socket | None:
+    """Return the socket to the worker, if this process was started to run its isolated jobs."""
+    fd = os.environ.pop(_CHANNEL_FD, None)
+    return None if fd is None else socket.socket(fileno=int(fd))
+
+
+async def serve(app: Application, jobs: Mapping[str, JobHandler], sock: socket.socket) -> None:
+    """In the child, run the attempts that the worker sends until it closes the socket."""
+    channel = Channel(sock)
+    with sock, contextlib.suppress(ConnectionError):
+        await channel.send("ready")
+        while True:
+            lease = await channel.receive_lease()
+            # A task per attempt keeps one job's context variables from the next.
+            await asyncio.create_task(_attempt(app, jobs[lease.handler], lease, channel))
+
+
+async def _attempt(app: Application, job: JobHandler, lease: Lease, channel: Channel) -> None:
+    job.timeout_s = None  # the worker enforces it
+    logs.begin(lease)
+    outcome = await job.execute(lease, _WorkersLease(app, lease))
+    with contextlib.suppress(OSError, ValueError):
+        sys.stdout.flush()  # this process may be killed during its next job
+    await channel.send_outcome(outcome or OWN_FAULT)
+
+
+class _WorkersLease(LeaseGuard):
+    """The child's view of a lease. It queries the ledger, because the worker may be suspended while the child runs."""
+
+    def __init__(self, app: Application, lease: Lease) -> None:
+        self._app = app
+        self._lease = lease
+        self._started = False
+
+    def start(self) -> None:
+        self._started = True
+
+    def occupy(self, until: Awaitable[object]) -> None:
+        """Do nothing, because attempts in the child do not time out."""
+
+    def holds(self) -> bool:
+        try:
+            return not self._started or self._app.ledger.peek_sync(self._is_current)  # the worker checks at the start
+        except LedgerError:
+            return False
+
+    def _is_current(self, tx: Tx) -> bool:
+        return any(
+            (disposition, fence) == (Disposition.LEASED, self._lease.fence)
+            and ledger_now(tx, self._app.ledger.estimate()) < leased_until
+            for disposition, fence, leased_until, _ in tx.rows(sql("job_state"), (self._lease.seq,))
+        )

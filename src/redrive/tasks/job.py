@@ -1,0 +1,101 @@
+"""The job that enqueuing a task returns, and the conversion of its result."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Awaitable, Callable
+from datetime import timedelta
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, overload
+
+from redrive.errors import ConfigError, PayloadInvalid, ResultUnavailable
+from redrive.producer.results import Job
+
+if TYPE_CHECKING:
+    from redrive.operations.results import Results
+    from redrive.tasks.codec import Codec
+
+R_co = TypeVar("R_co", covariant=True)
+T = TypeVar("T")
+_FIELDS: Final = tuple(field.name for field in dataclasses.fields(Job))
+
+
+class ReturnValue:
+    """Stores and restores a task's results. ``results`` is None if the task does not store them."""
+
+    def __init__(self, annotation: Callable[[], Any], results: Callable[[], Results] | None) -> None:
+        self._annotation = annotation
+        self._results = results
+
+    @cached_property
+    def _codec(self) -> Codec:
+        from redrive.tasks.codec import Codec
+
+        try:
+            return Codec("result", self._annotation())
+        except (ConfigError, NameError):  # an unusable annotation must not stop a task whose result nobody reads
+            return Codec("result", Any)
+
+    @property
+    def results(self) -> Results:
+        """The API that waits for results."""
+        if self._results is None:
+            raise ResultUnavailable(
+                "this task sets store_result=False",
+                hint="to wait until the job has finished, use app.results.wait(job.delivery_id)",
+            )
+        return self._results()
+
+    def dump(self, value: object) -> object:
+        """Return a value's JSON form."""
+        return self._codec.dump(value)
+
+    def load(self, stored: object) -> Any:
+        """Restore a value from its JSON form."""
+        try:
+            return None if stored is None else self._codec.load(stored)
+        except PayloadInvalid as exc:
+            raise ResultUnavailable(
+                f"the job succeeded, but its result does not match the task's return annotation: {exc}",
+                hint="to read the stored JSON, use app.results.wait(job.delivery_id)",
+            ) from None
+
+
+class TaskJob(Job, Generic[R_co]):
+    """A :class:`Job` of a task, which can wait for the task's return value."""
+
+    _returns: ReturnValue
+
+    @overload
+    def result(self: TaskJob[Awaitable[T]], timeout: float | timedelta | str | None = None) -> T: ...
+    @overload
+    def result(self, timeout: float | timedelta | str | None = None) -> R_co: ...
+    def result(self, timeout: float | timedelta | str | None = None) -> Any:
+        """Wait until the job has finished, and return its result as the type in the task's return annotation.
+
+        Args:
+            timeout: Maximum wait: seconds, a timedelta or a string such as ``"10s"``. No limit by default.
+
+        Raises:
+            JobFailed: The job was dead-lettered.
+            JobCancelled: The job was cancelled.
+            ResultTimeout: The job is still unfinished. It is not cancelled.
+            ResultUnavailable: The return value was not stored, or no longer matches the annotation.
+            NotFound: The job is not committed yet, or was deleted by ledger retention.
+        """
+        return self._returns.load(self._returns.results.wait(self.delivery_id, timeout))
+
+    @overload
+    async def result_async(self: TaskJob[Awaitable[T]], timeout: float | timedelta | str | None = None) -> T: ...
+    @overload
+    async def result_async(self, timeout: float | timedelta | str | None = None) -> R_co: ...
+    async def result_async(self, timeout: float | timedelta | str | None = None) -> Any:
+        """Wait for the result without blocking the event loop. See :meth:`result`."""
+        return self._returns.load(await self._returns.results.wait_async(self.delivery_id, timeout))
+
+
+def task_job(job: Job, returns: ReturnValue) -> TaskJob[Any]:
+    """Return a copy of ``job`` that can wait for its result."""
+    typed: TaskJob[Any] = TaskJob(*(getattr(job, name) for name in _FIELDS))
+    object.__setattr__(typed, "_returns", returns)  # not a field, so that dataclasses.asdict() stays serializable
+    return typed

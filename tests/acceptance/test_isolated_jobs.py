@@ -1,0 +1,190 @@
+"""Handlers with ``isolate=True``, in real worker processes and in the sandbox."""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import os
+import runpy
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from redrive import UNIQUE, ConfigError, Context, JobFailed, Policy, Redrive, Snooze, WorkerSettings
+from redrive.ledger.integrity.verify import verify
+from redrive.testing import Sandbox
+
+SHOP = """
+import fcntl, os, re, subprocess, time
+from pathlib import Path
+from redrive import Policy, Redrive, Retry, WorkerSettings
+
+app = Redrive(os.environ["REDRIVE_LEDGER"], environment="test", worker=WorkerSettings(slots=1, lease_s=3, drain_s=2))
+
+@app.hooks.on_worker_start
+def start():
+    Path(f"start-{os.getpid()}").touch()
+
+@app.hooks.around_job
+def middleware(ctx, payload):
+    Path(f"middleware-{os.getpid()}").touch()
+    yield
+
+@app.handler("job", isolate=True, store_result=True, policy=Policy(max_attempts=2, base=1000))
+@app.handler("timed", isolate=True, timeout=2, unknown="hold")
+def job(ctx, action):
+    if action == "hang" and ctx.attempt == 1:
+        lock = open("lock", "w")
+        fcntl.flock(lock, fcntl.LOCK_EX)  # held until this process and its descendants are dead
+        subprocess.run("sleep 100 &", shell=True, stdout=lock)
+        detached = subprocess.Popen(["sleep", "100"], stdout=lock, start_new_session=os.path.exists("/proc"))
+        Path("started").touch()
+        re.match("(a+)+$", "a" * 32 + "b")  # holds the interpreter lock for minutes
+    elif action == "crash":
+        os._exit(7)
+    elif action == "cancel":
+        app.operations.cancel(ctx.delivery_id, reason="not needed")
+        if ctx.cancel_requested():
+            raise Retry
+    ctx.progress(3)
+    return [os.getpid(), ctx.holds_lease(), action]
+
+if __name__ == "__main__":
+    app.run()
+"""
+WORKERS = {"cli": ["-m", "redrive", "worker", "--app", "shop:app"], "script": ["shop.py"]}
+
+
+@pytest.fixture
+def app(url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Redrive]:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("REDRIVE_LEDGER", url)
+    monkeypatch.setenv("REDRIVE_ENVIRONMENT", "test")
+    Path("shop.py").write_text(SHOP)
+    with runpy.run_path("shop.py")["app"] as made:
+        made.init()
+        yield made
+        assert verify(made.ledger).problems == ()
+
+
+@contextmanager
+def worker(kind: str) -> Iterator[subprocess.Popen[bytes]]:
+    with subprocess.Popen([sys.executable, *WORKERS[kind]]) as process:
+        try:
+            yield process
+        finally:
+            process.terminate()
+
+
+def until(condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + 45
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+
+
+def all_dead() -> bool:
+    with Path("lock").open() as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return False
+    return True
+
+
+def enqueue(app: Redrive, handler: str, action: str) -> str:
+    return app.enqueue(handler, action, key=UNIQUE).delivery_id
+
+
+@pytest.mark.promise("isolated-job")
+@pytest.mark.full_except("sqlite-cli")
+@pytest.mark.parametrize("kind", WORKERS)
+def test_timeouts_and_crashes_end_only_the_child(app: Redrive, kind: str) -> None:
+    large = "x" * 900_000
+    first, second, cancelled = (enqueue(app, "job", action) for action in (large, large, "cancel"))
+    with worker(kind) as process:
+        pid = app.results.wait(first, 90)[0]
+        assert app.results.wait(second, 90) == [pid, True, large]
+        assert pid != process.pid
+        assert {file.name for file in Path().glob(f"*-{pid}")} == {f"start-{pid}", f"middleware-{pid}"}
+        assert str(app.operations.progress(first)) == "3"
+        with pytest.raises(JobFailed, match="handler_timeout"):
+            app.results.wait(enqueue(app, "timed", "hang"), 90)
+        assert Path("started").exists()
+        until(all_dead)
+        with pytest.raises(JobFailed, match="ProcessExited"):
+            app.results.wait(crashed := enqueue(app, "timed", "crash"), 90)
+        assert "status 7" in str(app.operations.attempts(crashed)[0].message)
+        assert app.operations.show(cancelled).disposition == "cancelled"
+    assert process.returncode == 0
+
+
+@pytest.mark.promise("isolated-job")
+@pytest.mark.full_except("sqlite-SIGKILL")
+@pytest.mark.parametrize("name", ["SIGKILL", "SIGTERM"])
+def test_the_child_and_its_descendants_die_with_the_worker(app: Redrive, name: str) -> None:
+    enqueue(app, "job", "hang")
+    with worker("script") as process:
+        until(Path("started").exists)
+        assert not all_dead()
+        process.send_signal(signal.Signals[name])
+        process.wait(60)
+    until(all_dead)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("kind", WORKERS)
+def test_the_job_is_retried_after_its_worker_is_killed(app: Redrive, kind: str) -> None:
+    job = enqueue(app, "job", "hang")
+    with worker(kind) as process:
+        until(Path("started").exists)
+        process.kill()
+    with worker(kind):
+        assert app.results.wait(job, 90)[1:] == [True, "hang"]
+
+
+def test_a_worker_refuses_an_application_that_a_child_cannot_import(tmp_path: Path) -> None:
+    with Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
+        app.init()
+        app.handler("job", isolate=True)(print)
+        with pytest.raises(ConfigError) as raised:
+            app.run(burst=True)
+    assert raised.value.param == "isolate"
+
+
+def test_a_child_that_fails_to_start_uses_no_attempt(tmp_path: Path) -> None:
+    with Redrive(f"sqlite:///{tmp_path}/ledger.db", worker=WorkerSettings(solo_app="missing:app")) as app:
+        app.init()
+        app.handler("job", isolate=True)(print)
+        job = enqueue(app, "job", "")
+        app.run(burst=True)
+        view = app.operations.show(job)
+    assert (view.disposition, view.attempt, view.last_category) == ("waiting", 0, "own_fault")
+
+
+def test_the_sandbox_isolates_local_handlers_and_keeps_mocks(monkeypatch: pytest.MonkeyPatch) -> None:
+    app = Redrive()
+    app.handler("hang", isolate=True, timeout=0.1, policy=Policy(max_attempts=2))(lambda ctx, payload: time.sleep(100))
+    app.handler("next", store_result=True)(lambda ctx, payload: payload)
+
+    @app.handler("job", isolate=True, store_result=True)
+    async def job(ctx: Context, payload: str) -> list[object]:
+        if ctx.fence == 1:
+            raise Snooze("1h")
+        ctx.progress(1)
+        return [os.getpid(), await asyncio.to_thread(enqueue, app, "next", os.getlogin())]
+
+    monkeypatch.setattr(os, "getlogin", lambda: "mocked")
+    with Sandbox(app):
+        pid, following = app.results.wait(enqueue(app, "job", ""))
+        assert pid != os.getpid()
+        assert app.results.wait(following) == "mocked"
+        with pytest.raises(JobFailed, match="handler_timeout"):
+            app.results.wait(enqueue(app, "hang", ""))
+        assert verify(app.ledger).problems == ()

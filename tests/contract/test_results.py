@@ -1,0 +1,320 @@
+"""Job results, progress, snoozing and cancellation checks, on both ledgers and through every interface."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from datetime import date
+from decimal import Decimal
+from pathlib import Path
+from typing import Any, assert_type, cast
+
+import pytest
+import sqlalchemy
+from tests.acceptance.cli_rig import ok
+from tests.acceptance.console_rig import HOUR, SECOND, Night, night
+from tests.contract.reads_support import LEDGERS, place
+
+from redrive import UNIQUE, Context, Policy, Redrive, RetentionRules, Retry, Snooze
+from redrive.api import Api
+from redrive.client import Client
+from redrive.console.server import Server
+from redrive.domain.actor import Role
+from redrive.domain.breaker import speaks
+from redrive.domain.delivery import Closed, Closing, Lease
+from redrive.domain.outcome import DELIVERED
+from redrive.domain.ports import Wants
+from redrive.domain.results import EncodedResult, JobProgress, check_progress
+from redrive.errors import Forbidden, InvalidInput, JobCancelled, JobFailed, NotFound, ResultTimeout, ResultUnavailable
+from redrive.ledger.integrity.verify import verify
+from redrive.ledger.maintenance.purge import purge
+from redrive.testing import Sandbox
+from redrive.worker.outcomes import outcome_of
+from redrive.worker.progress import ProgressWriter
+
+ROUTES = [("job", 1)]
+FORM = {"content-type": "application/x-www-form-urlencoded"}
+
+
+@pytest.fixture(params=LEDGERS)
+def here(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Night]:
+    with night(place(request, tmp_path)) as made:
+        monkeypatch.setenv("REDRIVE_LEDGER", made.desk.url)
+        monkeypatch.setenv("REDRIVE_ENVIRONMENT", "test")
+        yield made
+        assert verify(made.desk.ledger).problems == ()
+
+
+@pytest.fixture
+def app(here: Night) -> Iterator[Redrive]:
+    with Redrive(here.desk.url, environment="test", clock=here.desk.clock, max_payload_bytes=100) as made:
+        yield made
+
+
+def enqueue(app: Redrive, payload: Any = 0, handler: str = "job") -> str:
+    return app.enqueue(handler, payload, key=UNIQUE, tenant="acme").delivery_id
+
+
+def claim(app: Redrive) -> tuple[int, Lease]:
+    worker = asyncio.run(app.ledger.register_worker(f"worker-{app.ledger.estimate()}", ROUTES))
+    return worker, asyncio.run(app.ledger.claim(worker, ROUTES, Wants(1), 60 * SECOND)).leases[0]
+
+
+def succeed(app: Redrive, worker: int, lease: Lease, result: EncodedResult) -> Closed:
+    closing = Closing.of(lease, replace(DELIVERED, result=result), 0, 1)
+    return asyncio.run(app.ledger.close_attempts(worker, [closing]))[0]
+
+
+def expire(here: Night) -> None:
+    here.desk.pass_time(61 * SECOND)
+    assert asyncio.run(here.desk.ledger.reap(1, [0.5], ROUTES)).expired_leases == 1
+
+
+def test_results_are_stored_unless_none_or_disabled_and_deleted_by_retention(here: Night, app: Redrive) -> None:
+    values = [0, False, "", "é\0", "x" * 98, {"sent_at": [1.5, None]}, None]
+
+    @app.handler("job", store_result=True)
+    async def job(ctx: Context, index: int) -> object:
+        ctx.progress(1)
+        return values[index]
+
+    app.handler("plain")(lambda ctx, payload: "discarded")
+    ids = [*(enqueue(app, index) for index in range(len(values))), enqueue(app, handler="plain")]
+    app.run(burst=True)
+    assert [app.results.wait(one, 0) for one in ids] == [*values, None]
+    counts = "SELECT (SELECT count(*) FROM @job_result), (SELECT count(*) FROM @job_progress)"
+    assert here.desk.ask(counts) == [(6, 7)]
+    here.desk.pass_time(72 * HOUR)
+    purge(app.ledger, RetentionRules.parse({"delivered": "1d"}))
+    assert here.desk.ask(counts) == [(0, 0)]
+    with pytest.raises(NotFound):
+        app.results.wait(ids[0])
+
+
+@pytest.mark.promise("job-result")
+def test_a_result_that_cannot_be_stored_does_not_repeat_the_job(app: Redrive) -> None:
+    values = ["x" * 99, object(), float("nan"), "\ud800"]
+    app.handler("job", store_result=True)(lambda ctx, index: values[index])
+    ids = [enqueue(app, index) for index in range(len(values))]
+    app.run(burst=True)
+    for one in ids:
+        assert [attempt.outcome for attempt in app.operations.attempts(one)] == ["delivered"]
+        with pytest.raises(ResultUnavailable):
+            app.results.wait(one)
+
+
+@pytest.mark.promise("job-result")
+@pytest.mark.parametrize("kind", ["sqlite", "postgres"])
+def test_outcome_and_result_commit_together_and_only_once(
+    kind: str, request: pytest.FixtureRequest, tmp_path: Path
+) -> None:
+    # Use the real clock: with a test clock, PostgreSQL never takes the autocommit path.
+    app = Redrive(f"sqlite:///{tmp_path}/ledger.db" if kind == "sqlite" else request.getfixturevalue("database"))
+    request.addfinalizer(app.close)
+    app.init()
+    app.handler("job")(print)
+    job, held = enqueue(app), claim(app)
+    with pytest.raises(Exception, match=r"(?i)check"):
+        succeed(app, *held, EncodedResult())  # violates the table's constraint
+    assert app.operations.result(job).state == "leased"
+    assert [succeed(app, *held, EncodedResult(text)) for text in "12"] == [Closed.APPLIED, Closed.ALREADY]
+    assert app.results.wait(job) == 1
+
+
+def test_a_late_success_keeps_its_result(here: Night, app: Redrive) -> None:
+    app.handler("job")(print)
+    job, held = enqueue(app), claim(app)
+    expire(here)
+    assert succeed(app, *held, EncodedResult("1")) is Closed.LATE_ACCEPTED
+    assert app.results.wait(job) == 1
+
+
+def test_a_superseded_attempt_stores_neither_progress_nor_result(here: Night, app: Redrive) -> None:
+    def report(lease: Lease, done: int) -> JobProgress | None:
+        writer.report(lease, JobProgress(done, None, ""))
+        asyncio.run(writer.flush(lease))
+        return app.operations.progress(job)
+
+    app.handler("job")(print)
+    job, (worker, old), writer = enqueue(app), claim(app), ProgressWriter(lambda: app.ledger)
+    assert str(report(old, 1)) == "1"
+    expire(here)
+    assert str(report(old, 2)) == "1"
+    here.desk.pass_time(HOUR)
+    (new,) = asyncio.run(app.ledger.claim(worker, ROUTES, Wants(1), SECOND, solo=True)).leases
+    assert report(old, 3) is None
+    assert str(report(new, 4)) == str(report(old, 5)) == "4"
+    succeed(app, worker, old, EncodedResult('"old"'))
+    succeed(app, worker, new, EncodedResult('"new"'))
+    assert app.results.wait(job) == "new"
+
+
+def test_close_in_stores_the_result_in_the_handlers_transaction(app: Redrive) -> None:
+    url = sqlalchemy.make_url(app.url.replace("postgresql:", "postgresql+psycopg:")).set(query={})
+
+    @app.handler("job", store_result=True)
+    def job(ctx: Context, fails: bool) -> None:
+        with sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool).begin() as connection:
+            ctx.close_in(connection, result=7)
+            assert not fails
+
+    ids = [enqueue(app, fails) for fails in (False, True)]
+    app.run(burst=True)
+    assert [app.operations.result(one).value for one in ids] == [7, None]
+
+
+def test_waiting_reports_timeouts_dead_letters_and_cancellations(app: Redrive) -> None:
+    app.handler("job", store_result=True, policy=Policy(max_attempts=1))(lambda ctx, number: 6 // number)
+    dead, cancelled, good = (enqueue(app, number) for number in range(3))
+    with pytest.raises(ResultTimeout):
+        app.results.wait(good, "20ms")
+    with pytest.raises(TimeoutError):
+        asyncio.run(app.results.wait_async(good, 0.02))
+    app.operations.cancel(cancelled, reason="not needed")
+
+    async def wait_while_working() -> Any:
+        waits = app.results.wait_async(good, 60), asyncio.to_thread(app.results.wait, good, 60)
+        return (await asyncio.gather(*waits, app.work(burst=True)))[:2]
+
+    assert asyncio.run(wait_while_working()) == [3, 3]
+    with pytest.raises(JobFailed, match="ZeroDivisionError"):
+        app.results.wait(dead)
+    with pytest.raises(JobCancelled):
+        app.results.wait(cancelled)
+
+
+@pytest.mark.full_except("sqlite")
+def test_result_needs_the_operator_role_and_each_view_is_audited(
+    here: Night, app: Redrive, request: pytest.FixtureRequest
+) -> None:
+    value = {"note": "<b>private", "sent_at": 5}
+    app.handler("job", store_result=True)(lambda ctx, payload: ctx.progress(1, 4, "<i>rows") or value)
+    job = enqueue(app)
+    app.run(burst=True)
+    server, path = Server(Api(here.app), "127.0.0.1", 0, only=True), f"/deliveries/{job}"
+    request.addfinalizer(server.close)
+    for role, tenant, error in ((Role.VIEWER, "acme", Forbidden), (Role.ADMIN, "zoe", NotFound)):
+        response = here.browser(f"web-{tenant}", role, [tenant]).post(f"{path}/result", headers=FORM)
+        assert response.status_code == error.http_status
+        with Client(server.address, here.token(tenant, role, [tenant])) as client, pytest.raises(error):
+            client.operations.result(job)
+    with Client(server.address, here.token("other", Role.ADMIN, ["zoe"])) as client, pytest.raises(NotFound):
+        client.operations.progress(job)
+    browser = here.browser("grace", Role.OPERATOR, ["acme"])
+    page = browser.get(path).text
+    assert "private" not in page
+    assert f"{path}/result" in page
+    assert "(25%): &lt;i&gt;rows" in page
+    assert "&lt;b&gt;private" in browser.post(f"{path}/result", headers=FORM).text
+    with Client(server.address, here.token("ada", Role.OPERATOR)) as client:
+        assert client.operations.result(job).value == value
+        assert client.operations.progress(job) == JobProgress(1, 4, "<i>rows")
+    assert ok("delivery", "show", job, "--result", "-o", "json").json["value"] == value
+    views = here.desk.ask("SELECT source FROM @audit WHERE action = 'delivery.result_viewed' ORDER BY audit")
+    assert views == [("console",), ("api",), ("cli",)]
+
+
+def test_progress_is_throttled_and_visible_while_the_job_runs(app: Redrive) -> None:
+    @app.handler("job", store_result=True, timeout=60)
+    async def job(ctx: Context, payload: None) -> list[float]:
+        started, seen = time.monotonic(), set()
+        for done in range(50):
+            ctx.progress(done)
+            seen.add(app.operations.progress(ctx.delivery_id))
+        while str(app.operations.progress(ctx.delivery_id)) != "49":
+            await asyncio.sleep(0.05)
+        ctx.progress(50, 50, "\0\ud800" + "x" * 500)
+        return [len(seen - {None}), time.monotonic() - started]
+
+    one = enqueue(app)
+    app.run(burst=True)
+    writes, seconds = app.results.wait(one, 0)
+    assert writes <= seconds
+    assert app.operations.progress(one) == JobProgress(50, 50, "  " + "x" * 198)
+
+
+@pytest.mark.parametrize("count", [-1, 0.5, "1", 2**63])
+def test_progress_counts_must_be_storable_integers(count: Any) -> None:
+    for done, total in ((count, None), (0, count)):
+        with pytest.raises(InvalidInput):
+            check_progress(done, total, "")
+
+
+@pytest.mark.promise("snooze")
+def test_snooze_waits_exactly_uses_no_attempt_and_ends_at_max_age(here: Night, app: Redrive) -> None:
+    policy = Policy(max_attempts=1, max_age=49 * HOUR, retry_after_cap=HOUR, count_throttled=True)
+    app.handler("job", policy=policy)(lambda ctx, payload: Snooze("2h"))
+    job = app.enqueue("job", 0, key=1, destination="crm").delivery_id
+    for _ in range(24):
+        app.run(burst=True)
+        view = app.operations.show(job)
+        assert (view.disposition, view.attempt, view.ambiguous) == ("waiting", 0, False)
+        assert view.available_at - app.operations.attempts(job)[-1].ended_at == 2 * HOUR
+        here.desk.pass_time(2 * HOUR)
+    app.run(burst=True)
+    assert [letter.cause for letter in app.operations.dead().items] == ["age_exhausted"]
+    assert speaks(outcome_of(Snooze(1))) is None  # the circuit breaker ignores it
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_running_job_sees_its_cancellation(app: Redrive, is_async: bool) -> None:
+    @app.handler("job", timeout=30)
+    async def job(ctx: Context, payload: None) -> None:
+        async def requested() -> bool:
+            return await ctx.cancel_requested_async() if is_async else ctx.cancel_requested()
+
+        assert not await requested()
+        app.operations.cancel(ctx.delivery_id, reason="not needed")
+        while not await requested():
+            await asyncio.sleep(0.05)
+        raise Retry
+
+    one = enqueue(app)
+    app.run(burst=True)
+    view = app.operations.show(one)
+    assert (view.disposition, view.last_category) == ("cancelled", "retry_requested")
+
+
+def test_waiting_in_a_sandbox_runs_the_job_through_its_snoozes() -> None:
+    app, returns = Redrive(), iter([Snooze("1h"), Snooze(0), "first", "second", "second"])
+    app.handler("job", store_result=True, policy=Policy(max_attempts=1))(lambda ctx, payload: next(returns))
+
+    async def wait_for_two() -> list[str]:
+        return await asyncio.gather(*(app.results.wait_async(enqueue(app)) for _ in range(2)))
+
+    with Sandbox(app) as sandbox:
+        started = sandbox.clock()
+        assert app.results.wait(enqueue(app), 10) == "first"
+        assert (sandbox.clock() - started) // SECOND == 3601
+        assert asyncio.run(wait_for_two()) == ["second", "second"]
+
+
+@dataclass
+class Receipt:
+    amount: Decimal
+    due: date
+
+
+def test_a_task_result_is_restored_from_its_annotation() -> None:
+    app, expected = Redrive(), Receipt(Decimal("9.50"), date(2030, 1, 1))
+
+    @app.task(name="charge", isolate=True)
+    async def charge(amount: Decimal) -> Receipt:
+        return Receipt(amount, expected.due)
+
+    @app.task(name="count")
+    def count(value: str) -> int:
+        return cast("int", value)
+
+    untyped = app.task(name="untyped")(lambda: {"rows": 1})
+    unstored = app.task(name="unstored", store_result=False)(lambda: 1)
+    with Sandbox(app):
+        job = charge.enqueue(expected.amount)
+        assert assert_type(job.result(timeout=10), Receipt) == expected
+        assert asyncio.run(charge.job(job.delivery_id).result_async()) == expected
+        assert untyped.enqueue().result() == {"rows": 1}
+        for other in (count.enqueue("many"), count.job(job.delivery_id), unstored.enqueue()):
+            with pytest.raises(ResultUnavailable):
+                other.result()
