@@ -44,9 +44,10 @@ bench-growth: ## Benchmark a million waiting deliveries, five million finished o
 	@mkdir -p build
 	@$(PY) benchmarks/growth.py
 
-bench-recovery: ## Benchmark planning and replaying 100,000 dead letters
+bench-recovery: ## Benchmark replaying and retrying 100,000 deliveries
 	@tools/setup --bench
 	@$(PY) benchmarks/recovery.py
+	@$(PY) benchmarks/retry.py
 
 bench-api: ## Benchmark REST API throughput and 200 concurrent clients
 	@tools/setup --bench

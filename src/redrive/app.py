@@ -268,7 +268,7 @@ class Redrive(TaskRegistry, QueueRegistry):
         """API to discard dead letters or resend them with a corrected payload."""
         from redrive.recovery.dead_letters import Letters
 
-        return Letters(self.ledger, self.correction)
+        return Letters(self.ledger, self.correction, self.recovery)
 
     @property
     def cleaning(self) -> Cleaning:

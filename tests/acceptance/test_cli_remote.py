@@ -171,6 +171,7 @@ def work(far: Far) -> list[str]:
     far("delivery", "hold", job, "--reason", "look")
     assert "held" in far("why", job).out
     far("delivery", "release", job, "--reason", "fine")
+    assert far("retry", job, "-o", "json").json["preview"]
     far("delivery", "cancel", job, "--reason", "no", "--yes")
     far.work(burst=True)
     listed = far.same("delivery", "list")["items"]
@@ -188,6 +189,7 @@ def work(far: Far) -> list[str]:
 
 def recovery(far: Far, dead: list[str]) -> None:
     assert "1 delivery would be replayed" in far("replay", "--status", "404").out, "and not all that are dead"
+    far("dead", "approve-discard", "--status", "404", "--reason", "agreed", "--yes")
     chosen = ("--destination", "lost", "--reason", "mended", "-o", "json")
     far("plan", "rules", "--approve-over", "0", "--reason", "be careful")
     plan = far("plan", "create", *chosen).json["id"]

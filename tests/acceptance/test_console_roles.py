@@ -16,6 +16,11 @@ from redrive.domain.actor import Role
 from redrive.recovery.preview import Selection
 
 FORMS: Final[tuple[tuple[str, Mapping[str, str], Role], ...]] = (
+    ("/bulk/retry", {}, Role.OPERATOR),
+    ("/bulk/cancel", {}, Role.OPERATOR),
+    ("/bulk/discard", {}, Role.OPERATOR),
+    ("/bulk/discard/approve", {}, Role.APPROVER),
+    ("/deliveries/{id}/correct", {"load": ""}, Role.OPERATOR),
     ("/deliveries/hold", {}, Role.OPERATOR),
     ("/deliveries/release", {}, Role.OPERATOR),
     ("/deliveries/{id}/settle", {"effect": "none"}, Role.OPERATOR),
@@ -64,7 +69,14 @@ class Office:
         (delivery,) = here.publish()
         here.work(INVALID)
         plan = here.app.plans.create(Selection(deliveries=(delivery,)), reason="mended", actor="dev")
-        self.ids = {"deliveries": delivery, "destinations": one, "redrives": plan.id, "pauses": "", "sweeps": "notes"}
+        self.ids = {
+            "deliveries": delivery,
+            "destinations": one,
+            "redrives": plan.id,
+            "pauses": "",
+            "bulk": "",
+            "sweeps": "notes",
+        }
 
     def post(self, person: TestClient, path: str, filled: Mapping[str, str]) -> int:
         """Submit a form and return the response status."""

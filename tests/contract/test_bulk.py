@@ -55,6 +55,7 @@ def move(desk: Desk, seq: int, at: int) -> None:
     desk.ledger.transact_sync(lambda tx, now: reschedule(tx, now, {seq: at}, actor="ann", reason=None))
 
 
+@pytest.mark.promise("retry-now")
 def test_retry_is_paced_oldest_first_and_grants_no_attempt(desk: Desk) -> None:
     ids = [failed(desk, key) for key in "abcde"]
     bulk, operations, start = Bulk(desk.ledger), Operations(desk.ledger), desk.now
@@ -75,6 +76,7 @@ def test_retry_is_paced_oldest_first_and_grants_no_attempt(desk: Desk) -> None:
     assert set(desk.ask("SELECT actor, action, reason FROM @audit")) == {("ann", "deliveries.retried", "fixed")}
 
 
+@pytest.mark.promise("retry-now")
 def test_retry_skips_deliveries_that_must_wait(desk: Desk) -> None:
     bulk, pausing = Bulk(desk.ledger), Operations(desk.ledger).pausing
     dead = failed(desk, "dead", REFUSED)
@@ -93,6 +95,7 @@ def test_retry_skips_deliveries_that_must_wait(desk: Desk) -> None:
     assert (result.sample, result.skipped) == ((delayed,), {"dead": 1})
 
 
+@pytest.mark.promise("retry-now")
 def test_limits_apply_to_retried_deliveries(desk: Desk) -> None:
     ids = [failed(desk, key) for key in "abc"]
     Limits(desk.ledger, {}).set(Gate(GateKind.DESTINATION, "job"), concurrency=2)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from redrive.api.route import Row as Row
+from redrive.api.routes import bulk, deliveries, destinations, fleet, gates, redrives, resends, schedules, work
 from redrive.api.routes import dead_letters as letters
-from redrive.api.routes import deliveries, destinations, fleet, gates, redrives, resends, schedules, work
 
 BELOW: Final = "/api/v1"
 """Path prefix of all routes."""
@@ -14,5 +14,5 @@ BELOW: Final = "/api/v1"
 
 def routes() -> tuple[Row, ...]:
     """Return all routes, grouped by resource."""
-    modules = (work, deliveries, letters, redrives, resends, destinations, gates, schedules, fleet)
+    modules = (work, deliveries, bulk, letters, redrives, resends, destinations, gates, schedules, fleet)
     return tuple(row for module in modules for row in module.ROUTES)

@@ -137,7 +137,7 @@ _SECTIONS: Final = {
         "metrics": "metrics",
         "envelope": "envelope",
     },
-    "Control traffic": {"pause": "pause", "resume": "pause", "limit": "limit"},
+    "Control traffic": {"pause": "pause", "resume": "pause", "retry": "retry", "limit": "limit"},
     "Recover dead letters": {
         "dead": "dead_import",
         "replay": "replay",

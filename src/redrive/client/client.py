@@ -21,6 +21,7 @@ from redrive.producer.results import Job, Publication
 
 if TYPE_CHECKING:
     from redrive.client.audit import RemoteAudit
+    from redrive.client.bulk import RemoteBulk
     from redrive.client.destinations import RemoteDestinations
     from redrive.client.gates import RemoteLimits, RemoteSchedules
     from redrive.client.insight import RemoteHistory, RemoteInsight
@@ -193,6 +194,13 @@ class Client:
         from redrive.client.recovery import RemoteReleases
 
         return RemoteReleases(self._http)
+
+    @property
+    def bulk(self) -> RemoteBulk:
+        """The interface for retrying or cancelling many unfinished deliveries."""
+        from redrive.client.bulk import RemoteBulk
+
+        return RemoteBulk(self._http)
 
     @property
     def letters(self) -> RemoteLetters:

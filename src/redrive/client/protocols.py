@@ -52,6 +52,8 @@ if TYPE_CHECKING:
     from redrive.operations.results import JobResult
     from redrive.producer.job_spec import JobSpec
     from redrive.producer.results import Job, Publication
+    from redrive.recovery.bulk_report import BulkReport
+    from redrive.recovery.bulk_selection import Deliveries
     from redrive.recovery.dead_letters import Seen
     from redrive.recovery.obstacles import Obstacle
     from redrive.recovery.plans import Difference, Item, Pacing
@@ -216,10 +218,32 @@ class ReleasesProtocol(Protocol):
     ) -> RedriveView: ...
 
 
+class BulkProtocol(Protocol):
+    """Retrying and cancelling many unfinished deliveries."""
+
+    def preview_retry(
+        self, deliveries: Deliveries, *, rate: Rate | str | None = ..., actor: str = ...
+    ) -> BulkReport: ...
+    def retry(
+        self,
+        deliveries: Deliveries,
+        *,
+        reason: str,
+        rate: Rate | str | None = ...,
+        actor: str = ...,
+        seen: BulkReport | None = ...,
+    ) -> BulkReport: ...
+    def preview_cancel(self, deliveries: Deliveries, *, actor: str = ...) -> BulkReport: ...
+    def cancel(
+        self, deliveries: Deliveries, *, reason: str, actor: str = ..., seen: BulkReport | None = ...
+    ) -> BulkReport: ...
+
+
 class LettersProtocol(Protocol):
     """Discarding and correcting dead letters."""
 
     def look(self, selection: Selection, *, actor: str = ...) -> Seen: ...
+    def approve_discard(self, selection: Selection, *, reason: str, actor: str, seen: Seen | None = ...) -> Seen: ...
     def correct(
         self, delivery_id: str, payload: Any, *, reason: str, actor: str = ..., doubts_settled: bool = ...
     ) -> str: ...
@@ -346,6 +370,8 @@ class Backend(Protocol):
     def plans(self) -> PlansProtocol: ...
     @property
     def releases(self) -> ReleasesProtocol: ...
+    @property
+    def bulk(self) -> BulkProtocol: ...
     @property
     def letters(self) -> LettersProtocol: ...
     @property

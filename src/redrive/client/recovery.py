@@ -185,7 +185,12 @@ class RemoteLetters:
     def look(self, selection: Selection, *, actor: str = "") -> Seen:
         """Preview a discard without changing anything."""
         found = self._http.post("/dead-letters/discard/preview", _chosen(selection), repeat=True)
-        return Seen(found["count"], found["digest"])
+        return record(Seen, found)
+
+    def approve_discard(self, selection: Selection, *, reason: str, actor: str = "", seen: Seen | None = None) -> Seen:
+        """Allow a different user to discard exactly these dead letters."""
+        body = {**_chosen(selection), "reason": reason, "digest": None if seen is None else seen.digest}
+        return record(Seen, self._http.post("/dead-letters/discard/approve", body))
 
     def correct(
         self, delivery_id: str, payload: Any, *, reason: str, actor: str = "", doubts_settled: bool = False

@@ -21,6 +21,8 @@ from redrive.console.background_queries import Late
 from redrive.console.metrics import Scraping
 from redrive.console.pages import (
     audit,
+    bulk,
+    correction,
     deliveries,
     delivery,
     destinations,
@@ -61,9 +63,14 @@ PAGES: Final[Mapping[str, Page]] = {
     "/": home.show,
     "/audit": audit.listed,
     "/audit.csv": audit.download,
+    "/bulk": bulk.choose,
+    "/bulk/retry": bulk.preview_retry,
+    "/bulk/cancel": bulk.preview_cancel,
+    "/bulk/discard": bulk.preview_discard,
     "/deliveries": deliveries.search,
     "/deliveries/{id}.json": delivery.download,
     "/deliveries/{id}": delivery.show,
+    "/deliveries/{id}/correct": correction.show,
     "/destinations": destinations.listed,
     "/destinations/{id:path}/settings": settings.show,
     "/destinations/{id:path}/remove": removal.show,
@@ -83,6 +90,11 @@ PAGES: Final[Mapping[str, Page]] = {
     "/workers": workers.listed,
 }
 ACTIONS: Final[Mapping[str, Action]] = {
+    "/bulk/retry": Action(bulk.retry, bulk.preview_retry, "retry deliveries"),
+    "/bulk/cancel": Action(bulk.cancel, bulk.preview_cancel, "cancel deliveries"),
+    "/bulk/discard": Action(bulk.discard, bulk.preview_discard, "discard dead letters"),
+    "/bulk/discard/approve": Action(bulk.approve_discard, bulk.preview_discard, "approve a discard"),
+    "/deliveries/{id}/correct": Action(correction.submit, correction.show, "correct a payload"),
     "/deliveries/hold": Action(deliveries.hold, deliveries.search, "hold deliveries"),
     "/deliveries/release": Action(deliveries.release, deliveries.search, "release deliveries"),
     "/deliveries/{id}/settle": Action(delivery.settle, delivery.show, "discard a dead letter"),
@@ -119,6 +131,8 @@ OF_EVENTS: Final[frozenset[Page]] = frozenset(
         *(deliveries.search, deliveries.hold, deliveries.release, redrive.download, signs.show, pauses.listed),
         *(delivery.show, delivery.download, delivery.settle, delivery.hold, delivery.release, delivery.cancel),
         *(delivery.payload, delivery.result, errors.listed),
+        *(bulk.choose, bulk.preview_retry, bulk.retry, bulk.preview_cancel, bulk.cancel),
+        *(bulk.preview_discard, bulk.discard, bulk.approve_discard, correction.show, correction.submit),
         *(redrives.listed, plan.new, plan.create, redrive.show, redrive.decide, redrive.start, redrive.halt),
         *(redrive.resume, redrive.set_rate, redrive.end, redrives.halt_all, plan.making, resend.new, resend.create),
     }

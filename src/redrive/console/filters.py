@@ -78,6 +78,14 @@ def dead_filter(visit: Visit) -> DeadFilter:
     return DeadFilter(**common(visit))
 
 
+def delivery_ids(visit: Visit) -> tuple[str, ...] | None:
+    """Return the IDs in the comma-separated ``delivery`` parameter, if set, after checking access to each."""
+    text = visit.given("delivery")
+    if text is None:
+        return None
+    return tuple(visit.app.operations.show(one, actor=visit.actor).id for one in text.split(","))
+
+
 def more_fields() -> list[dict[str, Any]]:
     """Describe the form fields under "More filters"."""
     found = []

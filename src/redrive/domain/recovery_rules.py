@@ -42,6 +42,7 @@ class RecoveryRules:
         good_for: Microseconds until a plan expires. Defaults to 2 hours.
         operator: Maximum size and rate for operators. Defaults to 5,000 deliveries at 10/s.
         approver: Maximum size and rate for approvers. Defaults to 100,000 deliveries at 100/s.
+        approve_discard_over: Discards of more dead letters need a second person's approval. Defaults to None (never).
     """
 
     approve_over: int | None = 1000
@@ -49,6 +50,7 @@ class RecoveryRules:
     good_for: int = 2 * HOUR
     operator: Ceiling = field(default=Ceiling(5000, Rate(10, 1_000_000)))
     approver: Ceiling = field(default=Ceiling(100_000, Rate(100, 1_000_000)))
+    approve_discard_over: int | None = None
 
     @classmethod
     def parse(cls, raw: RecoveryRules | Mapping[str, Any]) -> Self:
@@ -83,13 +85,15 @@ class RecoveryRules:
             for name, most in (("operator", self.operator), ("approver", self.approver))
         )
         proof = f"; proof for {', '.join(sorted(self.proof_for))}" if self.proof_for else ""
+        if self.approve_discard_over is not None:
+            proof += f"; approval to discard more than {self.approve_discard_over:,}"
         return f"{alone} without approval; at most {roles}{proof}; plans are good for {self.good_for // MINUTE} min"
 
     def tightened_by(self, other: RecoveryRules) -> RecoveryRules:
         """Return the stricter value of each rule."""
-        thresholds = [rules.approve_over for rules in (self, other) if rules.approve_over is not None]
         return RecoveryRules(
-            approve_over=min(thresholds, default=None),
+            approve_over=_lowest(self.approve_over, other.approve_over),
+            approve_discard_over=_lowest(self.approve_discard_over, other.approve_discard_over),
             proof_for=self.proof_for | other.proof_for,
             good_for=min(self.good_for, other.good_for),
             operator=self.operator.tightened_by(other.operator),
@@ -105,6 +109,14 @@ class RecoveryRules:
         return self.approver if role is Role.APPROVER else None if role is Role.ADMIN else self.operator
 
 
+def _lowest(*thresholds: int | None) -> int | None:
+    return min((threshold for threshold in thresholds if threshold is not None), default=None)
+
+
+def _threshold(value: Any) -> int | None:
+    return None if value == "never" else _whole(value)
+
+
 def _whole(value: Any) -> int:
     if isinstance(value, bool) or not isinstance(value, int) or value < 0:
         raise ValueError
@@ -118,7 +130,8 @@ def _ceiling(value: Any) -> Ceiling:
 
 
 _READERS: Final[Mapping[str, Any]] = {
-    "approve_over": lambda value: None if value == "never" else _whole(value),
+    "approve_over": _threshold,
+    "approve_discard_over": _threshold,
     "proof_for": lambda value: frozenset([value] if isinstance(value, str) else map(str, value)),
     "good_for": lambda value: duration_us(value, "good_for"),
     "operator": _ceiling,
@@ -126,6 +139,7 @@ _READERS: Final[Mapping[str, Any]] = {
 }
 _WANTED: Final = {
     "approve_over": 'a number of deliveries, or "never"',
+    "approve_discard_over": 'a number of dead letters, or "never"',
     "proof_for": 'a list of dead-letter causes, for example ["permanent"]',
     "good_for": 'a duration, for example "2h"',
     "operator": 'a table, for example { deliveries = 5000, rate = "10/s" }',

@@ -240,6 +240,8 @@ class DeadLetterView(Record):
     """Where the application raised the last exception, such as ``shop/billing.py:42 in charge``."""
     ambiguity: str | None = None
     """Why it is in doubt: ``no_response``, ``error_response``, ``exception``, ``imported`` or ``idempotent``."""
+    key: str = ""
+    """The job's idempotency key, or the ID that the event was published with."""
 
     @classmethod
     def from_row(cls, row: Sequence[Any]) -> Self:
@@ -257,7 +259,7 @@ class DeadLetterView(Record):
             event_type,
             *rest,
         ) = row
-        cause, category, attempts, first_at, last_at, ambiguous, policy, died_at, queued, envelope = rest
+        cause, category, attempts, first_at, last_at, ambiguous, policy, died_at, queued, envelope, key = rest
         return cls(
             number=number,
             delivery=to_text("dlv", delivery),
@@ -280,6 +282,7 @@ class DeadLetterView(Record):
             died_at=died_at,
             first_queued_at=queued,
             envelope_version=envelope,
+            key=key,
         )
 
 

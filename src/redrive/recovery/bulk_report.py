@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from redrive.ledger.records import Record
 
-SKIP_REASONS: Final = {
+_SKIP_REASONS: Final = {
     "dead": "dead-lettered; use replay or discard instead",
     "finished": "already finished",
     "running": "running now",
@@ -28,13 +28,13 @@ class BulkReport(Record):
 
     selected_at: int
     """Time of the selection. Deliveries accepted later are not included."""
-    count: int
+    count: int = 0
     """Number of deliveries that were, or would be, retried early or cancelled."""
-    destinations: Mapping[str, int]
+    destinations: Mapping[str, int] = field(default_factory=dict)
     """``count`` by destination."""
-    skipped: Mapping[str, int]
+    skipped: Mapping[str, int] = field(default_factory=dict)
     """Number of unchanged deliveries by reason, such as ``paused`` or ``retry_after``."""
-    sample: tuple[str, ...]
+    sample: tuple[str, ...] = ()
     """IDs of the oldest five deliveries in ``count``."""
     ambiguous: int = 0
     """Deliveries in ``count`` that may already have taken effect."""
@@ -52,6 +52,15 @@ class BulkReport(Record):
     def has_effect(self) -> bool:
         """Whether the action changes a delivery or a circuit breaker."""
         return bool(self.count or self.breakers)
+
+    @property
+    def blocked(self) -> int:
+        """Number of skipped deliveries that need another action, or the same action later."""
+        return sum(self.skipped.get(reason, 0) for reason in ("dead", "held", "paused", "retry_after"))
+
+    def skips(self) -> list[tuple[int, str]]:
+        """Return (count, explanation) for each reason in ``skipped``."""
+        return [(count, _SKIP_REASONS.get(reason, reason)) for reason, count in self.skipped.items()]
 
     def warnings(self) -> Iterator[str]:
         """Yield the consequences to show before asking for confirmation."""

@@ -13,7 +13,7 @@ from redrive.domain.identity import from_text, to_text
 from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.queries import timeline
-from redrive.ledger.queries.criteria import CHOOSING, NO_DESTINATION, NOWHERE, DeliveryFilter, refuse_empty
+from redrive.ledger.queries.criteria import CHOOSING, NO_DESTINATION, NOWHERE, DeadFilter, DeliveryFilter, refuse_empty
 from redrive.ledger.statements import sql, steady
 from redrive.ledger.tx import Tx, int_array
 
@@ -85,6 +85,12 @@ def describe(deliveries: Deliveries) -> dict[str, Any]:
     values = {field.name: getattr(deliveries, field.name) for field in fields(deliveries)}
     values["dispositions"] = deliveries.dispositions and [state.label for state in deliveries.dispositions]
     return {name: value for name, value in values.items() if value is not None}
+
+
+def still_waiting(dead: DeadFilter) -> DeliveryFilter:
+    """Return a filter for the waiting deliveries that match the conditions of a dead letter filter."""
+    shared = {name: getattr(dead, name) for name in (*CHOOSING, "event_types")}
+    return DeliveryFilter(**shared, dispositions=(Disposition.WAITING,))
 
 
 def batches(ledger: Ledger, deliveries: Deliveries, actor: str, as_of: int) -> Iterator[Sequence[int]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
 
@@ -14,13 +14,14 @@ from redrive.domain.delivery import DeadLetterState, Decided, Enqueued
 from redrive.domain.effect import Verdict
 from redrive.domain.identity import to_text
 from redrive.domain.policy import Policy
+from redrive.domain.recovery_rules import RecoveryRules, is_same_person
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, NotFound
 from redrive.ledger.base import Accept, Ledger, Publish
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED
 from redrive.ledger.records import DeliveryView
-from redrive.ledger.statements import sql
+from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import policy_of
@@ -30,6 +31,8 @@ from redrive.recovery.preview import Selection, check_names, check_tenant, chose
 
 DISCARDED: Final = "discarded"
 CORRECTED: Final = "corrected"
+_APPROVED: Final = "dead.discard_approved"
+"""Action of the audit entry that stores an approval. Its target is the selection's digest."""
 _BATCH_SIZE: Final = 500
 """Number of dead letters closed per transaction."""
 WorkOf = Callable[[DeliveryView, Any, Policy], Accept | Publish]
@@ -45,6 +48,10 @@ class Seen:
     """Hash of the selected dead letters, used to detect a change in the selection."""
     numbers: tuple[int, ...] = ()
     """Internal dead letter numbers, newest first. The REST API does not return them."""
+    needs_approval: bool = False
+    """Whether ``count`` exceeds the ``approve_discard_over`` rule."""
+    approver: str | None = None
+    """The user whose approval of exactly these dead letters is still valid."""
 
 
 class Letters:
@@ -53,7 +60,8 @@ class Letters:
     Methods block. In a coroutine, call them with ``asyncio.to_thread``.
     """
 
-    def __init__(self, ledger: Ledger, work_of: WorkOf) -> None:
+    def __init__(self, ledger: Ledger, work_of: WorkOf, rules: RecoveryRules | None = None) -> None:
+        self._rules = rules or RecoveryRules()
         self._ledger = ledger
         self._work_of = work_of
 
@@ -67,7 +75,48 @@ class Letters:
         Raises:
             NotFound: None of the listed deliveries is a dead letter, or a filter contains an unknown name.
         """
-        return self._ledger.read_sync(lambda tx: _preview(tx, selection, actor))
+        return self._ledger.read_sync(lambda tx: self._with_approval(tx, _preview(tx, selection, actor)))
+
+    def _with_approval(self, tx: Tx, seen: Seen) -> Seen:
+        threshold = self._rules.approve_discard_over
+        if threshold is None or seen.count <= threshold:
+            return seen
+        since = ledger_now(tx, self._ledger.estimate()) - self._rules.good_for
+        entries = tx.rows(sql("audit_newest"), (seen.digest, _APPROVED, since))
+        return replace(seen, needs_approval=True, approver=json.loads(entries[0][1])["approver"] if entries else None)
+
+    def approve_discard(self, selection: Selection, *, reason: str, actor: str, seen: Seen | None = None) -> Seen:
+        """Allow a different user to discard exactly these dead letters, for as long as a replay plan is valid.
+
+        Args:
+            selection: Dead letters to approve.
+            reason: Explanation for the audit log.
+            actor: The approver. Requires the approver role.
+            seen: Result of :meth:`look`.
+
+        Raises:
+            Conflict: The selection has changed since ``seen``.
+        """
+        check_reason(reason)
+        permit(actor, Role.APPROVER, "approve a discard")
+        found = self.look(selection, actor=actor)
+        if seen is not None and seen.digest != found.digest:
+            raise Conflict("the selection has changed since the preview", param="digest", hint="review it again")
+        after = json.dumps({"dead_letters": found.count, "approver": actor, "asked": selection.as_dict()})
+        self._ledger.transact_sync(
+            lambda tx, now: append_audit(tx, now, actor, _APPROVED, found.digest, reason, None, after)
+        )
+        return replace(found, approver=str(actor))
+
+    def _check_approval(self, seen: Seen, actor: str) -> None:
+        seen = self._ledger.read_sync(lambda tx: self._with_approval(tx, seen))
+        if seen.needs_approval and (seen.approver is None or is_same_person(actor, seen.approver)):
+            raise Conflict(
+                f"discarding {seen.count:,} dead letters needs a second person's approval",
+                param="approval",
+                hint="ask an approver to run redrive dead approve-discard with the same IDs or filters; "
+                "if new dead letters keep arriving, both of you must pass the same --until timestamp",
+            )
 
     def discard(
         self,
@@ -91,13 +140,18 @@ class Letters:
 
         Returns:
             The number of dead letters closed.
+
+        Raises:
+            Conflict: The discard needs approval, and no other user has called :meth:`approve_discard`.
         """
         check_reason(reason)
         check_label(actor, "actor")
         kind = CONFIRMED if applied else DISCARDED
         named = selection.deliveries or ()
         target = named[0] if len(named) == 1 else "dead letters"
-        found = self.look(selection, actor=actor).numbers
+        current = self.look(selection, actor=actor)
+        self._check_approval(seen or current, actor)
+        found = current.numbers
         if seen is not None:
             found = tuple(sorted(set(seen.numbers).intersection(found)))
 

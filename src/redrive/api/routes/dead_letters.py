@@ -17,6 +17,7 @@ from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadFilter
 from redrive.ledger.records import DeadCount, DeadLetterView, ErrorGroup
+from redrive.recovery.dead_letters import Seen
 from redrive.recovery.preview import Selection
 
 
@@ -85,12 +86,29 @@ class Chosen:
 
     count: int
     digest: str
+    needs_approval: bool = False
+    approver: str | None = None
 
 
 def preview_discard(caller: Caller, given: DeadOnes) -> Chosen:
     """Count the dead letters that a discard would close, without changing anything."""
     seen = caller.app.letters.look(selection(caller, given), actor=caller.actor)
-    return Chosen(seen.count, seen.digest)
+    return Chosen(seen.count, seen.digest, seen.needs_approval, seen.approver)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DiscardApproval(DeadOnes):
+    """A request to approve a discard."""
+
+    reason: Reason
+    digest: Annotated[str | None, says("The preview's digest. Returns 409 if the selection has changed.")] = None
+
+
+def approve_discard(caller: Caller, given: DiscardApproval) -> Chosen:
+    """Allow a different user to discard exactly these dead letters."""
+    chosen, preview = selection(caller, given), None if given.digest is None else Seen(0, given.digest)
+    seen = caller.app.letters.approve_discard(chosen, reason=given.reason, actor=caller.actor, seen=preview)
+    return Chosen(seen.count, seen.digest, seen.needs_approval, seen.approver)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -157,6 +175,7 @@ ROUTES: Final = (
     Row("GET", "/dead-letters/counts", count_dead_letters, Role.VIEWER),
     Row("GET", "/dead-letters/errors", group_dead_letters, Role.VIEWER),
     Row("POST", "/dead-letters/discard/preview", preview_discard, Role.OPERATOR),
+    Row("POST", "/dead-letters/discard/approve", approve_discard, Role.APPROVER),
     Row("POST", "/dead-letters/discard", discard_dead_letters, Role.OPERATOR),
     Row("POST", "/deliveries/{delivery}/correct", correct_delivery, Role.OPERATOR),
 )

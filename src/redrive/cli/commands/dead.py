@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Annotated, Any
+from typing import Any
 
 import typer
 from rich.text import Text
 
+from redrive.cli.bulk import Ids as Ids
+from redrive.cli.bulk import read_ids
 from redrive.cli.command import command
 from redrive.cli.commands.delivery import Id, timeline
 from redrive.cli.filters import (
@@ -31,9 +33,6 @@ from redrive.ledger.queries.criteria import DeadFilter
 from redrive.ledger.records import DeadLetterView, ErrorGroup
 
 group = typer.Typer(help="Inspect, import, discard or correct dead letters (failed deliveries).", no_args_is_help=True)
-Ids = Annotated[
-    list[str] | None, typer.Argument(help="Delivery IDs (dlv_...); omit to select by filters", metavar="[ID]...")
-]
 FILTERS: Mapping[str, Any] = {
     **filter_options(DeadFilter),
     "state": filter_option(DeadLetterState | None, "--state", "Filter by dead letter state (default: open)", None),
@@ -43,7 +42,7 @@ FILTERS: Mapping[str, Any] = {
 def dead_filter(session: Session, options: Mapping[str, Any], deliveries: Sequence[str] | None = None) -> DeadFilter:
     """Build a dead letter filter from the options, restricted to ``deliveries`` if given."""
     state = options["state"] or DeadLetterState.OPEN
-    return DeadFilter(**common_filter(session, options), state=state, deliveries=deliveries or None)
+    return DeadFilter(**common_filter(session, options), state=state, deliveries=read_ids(deliveries))
 
 
 def list_(

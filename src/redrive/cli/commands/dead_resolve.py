@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -16,6 +16,10 @@ from redrive.cli.session import Session
 from redrive.cli.values import read_event
 from redrive.domain.payload import parse_json_bytes
 
+if TYPE_CHECKING:
+    from redrive.recovery.dead_letters import Seen
+    from redrive.recovery.preview import Selection
+
 
 class Resolved(enum.StrEnum):
     """How a dead letter was resolved outside redrive."""
@@ -27,6 +31,42 @@ Settled = Annotated[
     Resolved | None, typer.Option("--resolved", help="Record that the receiver confirmed that the delivery took effect")
 ]
 Payload = Annotated[str, typer.Argument(help="The corrected payload: text, @FILE, or - for stdin", metavar="PAYLOAD")]
+
+
+def _preview(session: Session, options: dict[str, Any], deliveries: list[str] | None) -> tuple[Selection, Seen]:
+    """Select the dead letters to discard. For filters, also list the matches by destination and error."""
+    chosen = selection(
+        session,
+        {**options, "doubts_settled": False, "generations": None},
+        deliveries,
+        what="discard",
+        example="dead discard dlv_... --reason 'test data'",
+    )
+    seen = session.backend().letters.look(chosen, actor=session.actor)
+    if session.out.is_table and not deliveries:
+        names = session.operations.destination_names()
+        for one in session.operations.dead_counts(chosen.filter):
+            to = names.get(one.destination, one.destination) or "jobs"
+            session.out.tell(f"{to}: {plural(one.count, 'dead letter')} ({one.category})")
+    return chosen, seen
+
+
+def approve_discard(
+    session: Session, options: dict[str, Any], reason: Reason, deliveries: Ids = None, yes: Yes = False
+) -> int | None:
+    """Approve another user's discard of exactly these dead letters.
+
+    A discard needs approval if it exceeds the approve_discard_over recovery rule.
+    """
+    check_reason(reason)
+    chosen, seen = _preview(session, options, deliveries)
+    session.out.confirm(f"approve discarding {plural(seen.count, 'dead letter')}?", yes=yes)
+    seen = session.backend().letters.approve_discard(chosen, reason=reason, actor=session.actor, seen=seen)
+    if session.out.is_table:
+        session.out.line(f"approved: another user can now discard {plural(seen.count, 'dead letter')}")
+    else:
+        session.out.document({"count": seen.count, "digest": seen.digest, "approver": seen.approver})
+    return 0
 
 
 def discard(
@@ -42,15 +82,8 @@ def discard(
     Example: redrive dead discard --destination staging --reason 'test data'
     """
     check_reason(reason)
-    chosen = selection(
-        session,
-        {**options, "doubts_settled": False, "generations": None},
-        deliveries,
-        what="discard",
-        example="dead discard dlv_... --reason 'test data'",
-    )
+    chosen, seen = _preview(session, options, deliveries)
     letters = session.backend().letters
-    seen = letters.look(chosen, actor=session.actor)
     closed, applied = 0, resolved is Resolved.APPLIED
     if seen.count:
         session.out.confirm(f"permanently discard {plural(seen.count, 'dead letter')}?", yes=yes)
@@ -97,4 +130,5 @@ def correct(
 
 group = dead.group
 command(group, "discard", settings=("actor",), options=SELECTION)(discard)
+command(group, "approve-discard", settings=("actor",), options=SELECTION)(approve_discard)
 command(group, "correct", settings=("actor",))(correct)

@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
+from functools import partial
 from typing import Annotated, Any
 
 import typer
 from rich.text import Text
 
+from redrive.cli.bulk import Ids, confirm_and_apply, is_id_file, select
 from redrive.cli.command import Reason, Yes, check_reason, command
 from redrive.cli.explain import entry_line
 from redrive.cli.filters import (
@@ -240,11 +242,26 @@ def timeline(session: Session, delivery: Id) -> int | None:
     return 0
 
 
-def cancel(session: Session, delivery: Id, reason: Reason, yes: Yes = False) -> int | None:
-    """Cancel a delivery permanently.
+def cancel_selection(
+    session: Session, options: dict[str, Any], reason: Reason, delivery: Ids = None, yes: Yes = False
+) -> int | None:
+    """Cancel deliveries permanently, after a preview.
 
     A running attempt is allowed to finish. If it succeeds, the delivery is not cancelled.
+
+    Example: redrive delivery cancel --destination staging --reason 'test data'
     """
+    selection = select(session, options, delivery)
+    if delivery and len(delivery) == 1 and not is_id_file(delivery[0]):
+        return cancel(session, delivery[0], reason, yes)
+    bulk = session.backend().bulk
+    preview = bulk.preview_cancel(selection, actor=session.actor)
+    apply = partial(bulk.cancel, selection, actor=session.actor, seen=preview)
+    return confirm_and_apply(session, preview, apply, reason, yes=yes)
+
+
+def cancel(session: Session, delivery: Id, reason: Reason, yes: Yes = False) -> int | None:
+    """Cancel one delivery, and fail if it has already ended."""
     operations = session.operations
     check_reason(reason)
     view = operations.show(delivery)
@@ -303,4 +320,4 @@ command(group, "show", settings=("actor",))(show)
 command(group, "timeline")(timeline)
 command(group, "hold", settings=("actor",))(hold)
 command(group, "release", settings=("actor",))(release)
-command(group, "cancel", settings=("actor",))(cancel)
+command(group, "cancel", settings=("actor",), options=LIST_FILTERS)(cancel_selection)

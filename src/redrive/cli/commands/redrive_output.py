@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
+from redrive.cli.bulk import read_ids
 from redrive.cli.commands.dead import FILTERS, dead_filter
 from redrive.cli.commands.dead import Ids as Ids
 from redrive.cli.output import ago, plural, utc, when
@@ -36,7 +37,7 @@ WHY: Final[Mapping[str, str]] = {
         f"were already replayed {MAX_GENERATIONS} times: an admin can allow more with --generations"
     ),
     LeftOut.NO_WORKER: "have a handler or payload version that no running worker supports: start one that does",
-    LeftOut.UNDER_WAY: "are still waiting or running",
+    LeftOut.UNDER_WAY: "are still waiting or running: to skip their backoff, run redrive retry with the same IDs",
     LeftOut.DELIVERED: "were delivered",
     LeftOut.CLOSED: "were cancelled or discarded",
     LeftOut.POSSIBLE_COPY: "may have been imported twice: to replay them, select them with --category possible_copy",
@@ -134,7 +135,7 @@ def selection(
         )
     return Selection(
         dead_filter(session, {**chosen, "state": None}),
-        tuple(deliveries) if deliveries else None,
+        read_ids(deliveries),
         options["doubts_settled"],
         MAX_GENERATIONS if options["generations"] is None else options["generations"],
     )

@@ -22,6 +22,7 @@ from redrive.cli.commands.release import follow
 from redrive.cli.output import plural
 from redrive.cli.session import Session
 from redrive.cli.values import read_seconds
+from redrive.ledger.queries.criteria import PARAMETERS, DeadFilter
 
 
 def register(app: typer.Typer) -> None:
@@ -56,6 +57,8 @@ def replay(
     found = plans.look(chosen, actor=session.actor)
     if session.out.is_table:
         show_survey(session, found, how)
+        if not deliveries:
+            _suggest_retry(session, chosen.filter, options)
     if reason is None or not found.selected:
         if not session.out.is_table:
             session.out.document(found.as_dict())
@@ -68,3 +71,12 @@ def replay(
         chosen, reason=reason, actor=session.actor, pacing=how, seen=found, start=True, attended=attended()
     )
     return follow(session, view, waits_s) or (5 if found.left_out else 0)
+
+
+def _suggest_retry(session: Session, filters: DeadFilter, options: dict[str, Any]) -> None:
+    """Print the equivalent ``retry`` command if matching deliveries are still waiting."""
+    from redrive.recovery.bulk_selection import still_waiting
+
+    if session.operations.search(still_waiting(filters), limit=1).items:
+        same = " ".join(one.option(options[one.field]) for one in PARAMETERS if options[one.field] is not None)
+        session.out.note(f"matching deliveries are still waiting; to skip their backoff, run: redrive retry {same}")

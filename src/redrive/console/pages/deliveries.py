@@ -1,4 +1,4 @@
-"""The delivery list: search, filters, bulk hold and release, and a link to replay the matching dead letters."""
+"""The delivery list: search, filters, row selection for bulk actions, and bulk hold and release."""
 
 from __future__ import annotations
 
@@ -40,6 +40,21 @@ _DISPOSITIONS: Final = {
     "delivered": (Disposition.DELIVERED, Disposition.NO_OP),
     "cancelled": (Disposition.CANCELLED,),
 }
+_ACTIONS: Final = {
+    "all": ("retry", "replay", "cancel", "discard"),
+    "dead": ("replay", "discard"),
+    "waiting": ("retry", "cancel"),
+    **dict.fromkeys(("due", "held", "running"), ("cancel",)),
+}
+"""The bulk actions that each tab offers."""
+_RESULTS: Final = {
+    "retried": "Retry requested: {:,} moved forward.",
+    "blocked": "{:,} skipped as paused, held, dead-lettered or waiting for Retry-After.",
+    "cancelled": "{:,} cancelled.",
+    "cancelling": "{:,} running will be cancelled unless the attempt succeeds.",
+    "discarded": "{:,} discarded.",
+}
+"""Messages for the counts that a bulk action adds to the URL when it returns to the list."""
 _PAGE: Final = 50
 _MAX_HOLDS: Final = 500
 """Maximum number of deliveries held per request. Each hold gets its own audit entry."""
@@ -56,6 +71,9 @@ class Line(NamedTuple):
     id: str
     sign: Sign
     what: str
+    tenant: str
+    key: str
+    """The job's idempotency key, or the ID that the event was published with."""
     to: str
     scope: str | None
     attempts: str
@@ -117,6 +135,8 @@ def search(visit: Visit) -> Response:
         "deliveries",
         "Deliveries",
         lines=lines,
+        actions=_ACTIONS.get(state, ()),
+        results=_results(visit),
         next=following,
         states=STATES,
         chosen=state,
@@ -137,6 +157,11 @@ def search(visit: Visit) -> Response:
         tenants=sorted(visit.actor.tenants or {tenant for tenant, _ in visit.destinations.values()}),
         tenant=visit.tenant,
     )
+
+
+def _results(visit: Visit) -> list[str]:
+    counts = {name: visit.given(name) or "" for name in _RESULTS}
+    return [_RESULTS[name].format(int(text)) for name, text in counts.items() if text.isdecimal() and len(text) < 19]
 
 
 def _text_search(visit: Visit, q: str, state: str) -> Typed | Response:
@@ -290,6 +315,8 @@ def _letter(visit: Visit, one: DeadLetterView) -> Line:
     return Line(
         id=one.delivery,
         sign=DISPOSITIONS["dead"],
+        tenant=one.tenant,
+        key=one.key,
         what=one.event_type or one.handler,
         to=visit.called(one.destination),
         scope=one.scope,
@@ -312,6 +339,8 @@ def _delivery(visit: Visit, one: DeliveryView) -> Line:
     return Line(
         id=one.id,
         sign=DISPOSITIONS["held" if held else one.disposition],
+        tenant=one.tenant,
+        key=one.event_key or one.key,
         what=one.event_type or one.handler,
         to=visit.called(one.destination),
         scope=one.scope,

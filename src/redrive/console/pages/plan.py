@@ -23,8 +23,10 @@ from redrive.domain.recovery import ATTEMPTS, LeftOut
 from redrive.domain.release import CANARY, HALT_PERCENT
 from redrive.domain.values import check_reason
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound, RedriveError
+from redrive.insight.bounded_queries import Glance
 from redrive.ledger.records import DeadCount
 from redrive.operations.history import History
+from redrive.recovery.bulk_selection import still_waiting
 from redrive.recovery.evidence import ORIGIN_DEPTH
 from redrive.recovery.plans import RATE, Pacing
 from redrive.recovery.preview import Selection, Survey
@@ -35,11 +37,11 @@ _RESUBMIT_S: Final = 60
 
 def selection(visit: Visit) -> Selection:
     """Build the dead-letter selection from the request."""
-    one = visit.given("delivery")
+    ids = choosing.delivery_ids(visit)
     settled = visit.given("settled") is not None
-    if one is None:
+    if ids is None:
         return Selection(choosing.dead_filter(visit), doubts_settled=settled)
-    return Selection(deliveries=(visit.app.operations.show(one, actor=visit.actor).id,), doubts_settled=settled)
+    return Selection(deliveries=ids, doubts_settled=settled)
 
 
 def pacing(visit: Visit) -> Pacing:
@@ -230,6 +232,7 @@ def _plan(
         over=rules.approve_over,
         good_for=rules.good_for,
         delivery=visit.given("delivery"),
+        waiting=_still_waiting(visit, found),
         bound=_violated_rule(visit, found),
         reason=visit.given("reason") or "",
         mended=_suggested_reason(visit, found),
@@ -251,6 +254,14 @@ def _plan(
         tenants=sorted(visit.actor.tenants or {tenant for tenant, _ in visit.destinations.values()}),
         takes=round(found.selected * 1e6 / RATE.per_second),
     )
+
+
+def _still_waiting(visit: Visit, found: Survey) -> bool:
+    """Return whether the selection matches waiting deliveries, which need a retry instead of a replay."""
+    if visit.given("delivery") is not None:
+        return LeftOut.UNDER_WAY in found.left_out
+    waiting = still_waiting(choosing.dead_filter(visit))
+    return bool(Glance(visit.app.ledger, visit.actor).deliveries(waiting, after=None, limit=1).items)
 
 
 def _fingerprint(found: Survey, *, second: bool) -> str:

@@ -9,6 +9,11 @@
   let typed = false; // the user has started to fill in a form
   document.querySelector("main").addEventListener("input", () => { typed = true; });
 
+  // Selecting a row switches a bulk action back from "All matching".
+  document.querySelector(".list")?.addEventListener("change", () => {
+    document.querySelector("#bulk [value=selected]")?.click();
+  });
+
   const pending = () => document.querySelector("[aria-busy=true]") !== null;
   const busy = () => typed || document.activeElement !== null && document.activeElement !== document.body;
 

@@ -375,7 +375,7 @@ def dead_statement(tx: Tx, filters: DeadFilter, before: int | None, limit: int) 
     columns = (
         *(x.dead_letter, d.delivery_id, x.generation, x.state, x.handler, x.tenant, x.scope, x.destination),
         *(e.event_id, e.event_type, x.cause, x.category, x.attempts, x.first_at, x.last_at, x.ambiguous),
-        *(x.policy_version, x.died_at, d.first_queued_at, d.envelope_version, x.seq),
+        *(x.policy_version, x.died_at, d.first_queued_at, d.envelope_version, d.key, x.seq),
     )
     statement: Select = sa.select(*columns).select_from(root).where(*_dead_clauses(tx, filters))
     order: list[sa.ColumnElement[Any]] = [x.dead_letter]

@@ -1,0 +1,100 @@
+"""Delivery ID lists, and the preview and confirmation of bulk retries and cancellations."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from redrive.cli.command import check_reason
+from redrive.cli.filters import LIST_FILTERS, delivery_filter
+from redrive.cli.output import plural, when
+from redrive.cli.session import Session
+from redrive.cli.values import read_payload
+from redrive.domain.text import as_utf8
+from redrive.errors import InvalidInput
+
+if TYPE_CHECKING:
+    from redrive.recovery.bulk_report import BulkReport
+    from redrive.recovery.bulk_selection import Deliveries
+
+_MAX_FILE_BYTES: Final = 32 << 20
+"""Enough for a million IDs."""
+Ids = Annotated[
+    list[str] | None,
+    typer.Argument(help="Delivery IDs (dlv_...), @FILE, or - for stdin; omit to select by filters", metavar="[ID]..."),
+]
+
+
+def is_id_file(argument: str) -> bool:
+    """Return whether an ID argument refers to a file or to stdin."""
+    return argument == "-" or argument.startswith("@")
+
+
+def read_ids(arguments: Sequence[str] | None) -> tuple[str, ...] | None:
+    """Replace ``@FILE`` and ``-`` with the whitespace-separated IDs that they contain. No arguments give None."""
+    if not arguments:
+        return None
+    ids: list[str] = []
+    for argument in arguments:
+        if is_id_file(argument):
+            content = read_payload(argument, _MAX_FILE_BYTES, "file", "select by filters instead")
+            ids += as_utf8(content).decode(errors="replace").split()
+        else:
+            ids.append(argument)
+    if not ids:
+        raise InvalidInput("the list of delivery IDs is empty", param="id", hint="put one ID on each line")
+    return tuple(ids)
+
+
+def select(session: Session, options: Mapping[str, Any], ids: Sequence[str] | None) -> Deliveries:
+    """Return the IDs or the filter on the command line. Raise :class:`InvalidInput` for both or neither."""
+    if bool(ids) is any(options[name] not in (None, []) for name in LIST_FILTERS):
+        raise InvalidInput(
+            "select deliveries with either IDs or filters, but not both",
+            hint="for example --destination orders, or --state waiting for all waiting deliveries",
+        )
+    return read_ids(ids) or delivery_filter(session, options)
+
+
+def confirm_and_apply(
+    session: Session, preview: BulkReport, apply: Callable[..., BulkReport], reason: str | None, *, yes: bool
+) -> int:
+    """Print a preview. With a reason, also ask for confirmation and pass it to ``apply``. Return the exit code."""
+    out, result = session.out, preview
+    if reason is not None:
+        check_reason(reason)
+    if out.is_table:
+        _print_preview(session, preview)
+    if reason is not None and preview.has_effect:
+        out.confirm(
+            f"{'retry' if preview.rate else 'permanently cancel'} {plural(preview.count, 'delivery')}?", yes=yes
+        )
+        result = apply(reason=reason)
+        if out.is_table:
+            _print_totals(session, result, "rescheduled {}" if result.rate else "cancelled {}")
+    elif preview.has_effect and out.is_table:
+        out.note("preview only; pass --reason to apply it")
+    if not out.is_table:
+        out.document({**result.as_dict(), "preview": reason is None})
+    return 5 if reason is not None and result.blocked else 0
+
+
+def _print_preview(session: Session, preview: BulkReport) -> None:
+    if preview.count:
+        names = session.operations.destination_names()
+        rows = [(names.get(to, to) or "-", f"{count:,}") for to, count in preview.destinations.items()]
+        session.out.table(("DESTINATION", "DELIVERIES"), rows, right=("DELIVERIES",))
+    _print_totals(session, preview, "{} would be " + ("retried early" if preview.rate else "cancelled"))
+    for warning in preview.warnings():
+        session.out.note(warning)
+
+
+def _print_totals(session: Session, report: BulkReport, template: str) -> None:
+    text = template.format(plural(report.count, "delivery"))
+    if report.last_due_at is not None:
+        text += f" at {report.rate}; the last is due at {when(report.last_due_at, session.now())}"
+    session.out.line(text, style="bold")
+    for count, explanation in report.skips():
+        session.out.note(f"skipped {count:,}: {explanation}")

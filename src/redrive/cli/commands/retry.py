@@ -1,0 +1,48 @@
+"""``retry``: move the next attempt of waiting deliveries forward."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Annotated, Any
+
+import typer
+
+from redrive.cli.bulk import Ids, confirm_and_apply, select
+from redrive.cli.command import Yes, command
+from redrive.cli.filters import LIST_FILTERS
+from redrive.cli.session import Session
+
+Reason = Annotated[
+    str | None, typer.Option("--reason", help="Explanation for the audit log; omit for a preview", metavar="TEXT")
+]
+RetryRate = Annotated[
+    str | None, typer.Option("--rate", help="Rate at which the deliveries become due (default: 10/s)", metavar="RATE")
+]
+
+
+def register(app: typer.Typer) -> None:
+    """Add this module's command to the top-level ``redrive`` command group."""
+    command(app, "retry", settings=("actor",), options=LIST_FILTERS)(retry)
+
+
+def retry(
+    session: Session,
+    options: dict[str, Any],
+    deliveries: Ids = None,
+    reason: Reason = None,
+    rate: RetryRate = None,
+    yes: Yes = False,
+) -> int | None:
+    """Retry waiting deliveries now, instead of after their backoff.
+
+    Shows a preview and asks for confirmation. No extra attempt is granted, and limits still apply. An open circuit
+    breaker sends its trial delivery immediately. For dead letters, use redrive replay.
+
+    Exits with 5 if it skipped deliveries that are paused, held, dead-lettered or waiting for a Retry-After delay.
+
+    Example: redrive retry --destination orders --reason 'receiver fixed'
+    """
+    bulk, selection = session.backend().bulk, select(session, options, deliveries)
+    preview = bulk.preview_retry(selection, rate=rate, actor=session.actor)
+    apply = partial(bulk.retry, selection, rate=rate, actor=session.actor, seen=preview)
+    return confirm_and_apply(session, preview, apply, reason, yes=yes)

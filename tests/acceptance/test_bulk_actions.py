@@ -1,0 +1,185 @@
+"""Bulk actions through the CLI, the REST API and the console."""
+
+from __future__ import annotations
+
+import html
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from starlette.testclient import TestClient
+from tests.acceptance.cli_rig import ok, run, until
+from tests.acceptance.console_rig import BUSY, HOUR, INVALID, SECOND, UNSURE, Night, night
+
+from redrive import Policy
+from redrive.api import Api
+from redrive.client import Client
+from redrive.console.pages import bulk
+from redrive.console.server import Server
+from redrive.domain.actor import Role
+from redrive.errors import Conflict, Forbidden
+from redrive.ledger.queries.criteria import DeadFilter
+from redrive.recovery.preview import Selection
+
+SLOW = Policy(max_attempts=3, max_age=24 * HOUR, base=HOUR, cap=HOUR)
+CONFIRM = ("--reason", "fixed", "--yes")
+
+
+@pytest.fixture
+def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Night]:
+    monkeypatch.chdir(tmp_path)
+    Path("redrive.toml").write_text("recovery.approve_discard_over = 2")
+    with night(tmp_path / "ledger.db", approve_discard_over=2) as made:
+        made.destination("crm", policy=SLOW)
+        yield made
+        assert made.app.operations.verify().problems == ()
+
+
+@pytest.fixture
+def address(here: Night) -> Iterator[str]:
+    server = Server(Api(here.app), "127.0.0.1", 0, only=True)
+    yield server.address
+    server.close()
+
+
+@pytest.fixture
+def cli(here: Night, address: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Point the CLI at the REST API, so that it uses the test's clock and also exercises the client."""
+    monkeypatch.setenv("REDRIVE_LEDGER", address)
+    monkeypatch.setenv("REDRIVE_TOKEN", here.token("ann"))
+
+
+def states(here: Night, ids: list[str]) -> list[str]:
+    return [here.app.operations.show(one).disposition for one in ids]
+
+
+def submit(browser: TestClient, page: Any, **fields: str) -> Any:
+    """Submit the confirmation form of a preview page."""
+    ((action, form),) = re.findall(r'next" method="post" action="([^"]*)"(.*?)</form>', page.text, re.DOTALL)
+    values = dict(re.findall(r'<input[^>]* name="([^"]*)"[^>]* value="([^"]*)"', form))
+    return browser.post(html.unescape(action), data={**values, "reason": "checked", **fields})
+
+
+@pytest.mark.usefixtures("cli")
+def test_cli_previews_confirms_and_retries(here: Night) -> None:
+    ids = here.publish(3)
+    here.work(BUSY)
+    hint = ok("replay", "--destination", "crm")
+    assert "redrive retry --destination crm" in hint.out + hint.err
+    assert ok("retry", "--destination", "crm", "-o", "json").json["count"] == 3
+    assert run("retry", "--destination", "crm", "--reason", "fixed", "-o", "json").error["param"] == "yes"
+    assert here.work() == 0
+    here.app.operations.pausing.hold(ids[2], reason="checking")
+    assert run("retry", "--destination", "crm", *CONFIRM).code == 5
+    here.desk.pass_time(SECOND)
+    assert here.work() == 2
+
+
+@pytest.mark.usefixtures("cli")
+@pytest.mark.parametrize("command", ["retry", "delivery cancel", "dead discard", "replay"])
+def test_an_empty_selection_is_an_error(command: str) -> None:
+    for selection in ((), ("-",), ("--destination", ""), ("@missing.txt",)):
+        assert run(*command.split(), *selection, *CONFIRM, "-o", "json", stdin="\n").error["code"] == "invalid_input"
+
+
+@pytest.mark.usefixtures("cli")
+def test_ids_come_from_a_file_or_stdin(here: Night) -> None:
+    dead = here.publish(3)
+    here.work(INVALID)
+    waiting = here.publish(3)
+    Path("ids.txt").write_text("\r\n".join(waiting[:2]), encoding="utf-16")
+    ok("delivery", "cancel", "@ids.txt", *CONFIRM)
+    assert states(here, waiting) == ["cancelled", "cancelled", "waiting"]
+    assert ok("replay", "-", "-o", "json", stdin="\n".join(dead)).json["selected"] == 3
+    assert run("dead", "discard", "-", *CONFIRM, "-o", "json", stdin="\n".join(dead)).error["param"] == "approval"
+    ok("dead", "approve-discard", *dead, *CONFIRM, env={"REDRIVE_TOKEN": here.token("bob", Role.APPROVER)})
+    ok("dead", "discard", "-", *CONFIRM, stdin="\n".join(dead))
+    assert here.app.operations.dead().items == []
+
+
+def test_an_approval_covers_one_selection_for_other_users_until_it_expires(here: Night, address: str) -> None:
+    here.publish(3)
+    here.work(INVALID)
+    selection = Selection(DeadFilter(tenant="acme"))
+    with (
+        Client(address, here.token("ann", Role.OPERATOR)) as ann,
+        Client(address, here.token("bob", Role.APPROVER)) as bob,
+    ):
+
+        def assert_refused(client: Client) -> None:
+            with pytest.raises(Conflict):
+                client.letters.discard(selection, reason="test data")
+
+        with pytest.raises(Forbidden):
+            ann.letters.approve_discard(selection, reason="agreed")
+        bob.letters.approve_discard(selection, reason="agreed")
+        assert_refused(bob)
+        here.publish()
+        here.work(INVALID)
+        assert_refused(ann)
+        bob.letters.approve_discard(selection, reason="agreed")
+        here.desk.pass_time(3 * HOUR)
+        assert_refused(ann)
+        bob.letters.approve_discard(selection, reason="agreed")
+        assert ann.letters.discard(selection, reason="test data") == 4
+
+
+def test_console_cancels_only_previewed_deliveries_of_its_tenant(here: Night) -> None:
+    here.destination("bank", "zoe")
+    ids = here.publish(2) + here.publish(tenant="zoe")
+    browser = here.browser("ann", Role.OPERATOR, ["acme"])
+    assert "seen-count" not in browser.get("/bulk?action=cancel&state=waiting&apply=selected").text
+    assert browser.get("/bulk", params={"action": "cancel", "row": ids}).status_code == 404
+    preview = browser.get("/bulk?action=cancel&state=waiting&apply=matching")
+    here.desk.pass_time(SECOND)
+    ids += here.publish()
+    assert submit(browser, preview).status_code == 200
+    assert states(here, ids) == ["cancelled", "cancelled", "waiting", "waiting"]
+
+
+def test_console_previews_a_large_retry_in_the_background(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(bulk, "QUICK", 2)
+    here.publish(3)
+    here.work(BUSY)
+    browser = here.browser("ann", Role.OPERATOR)
+    (link,) = re.findall(r'href="(/bulk/retry[^"]*)"', browser.get("/redrives/new?tenant=acme").text)
+    url = browser.get(html.unescape(link)).url
+    assert "task" in url.params
+    until(lambda: "seen-count" in browser.get(url).text)
+    assert submit(browser, browser.get(url), rate="50").status_code == 403
+    assert submit(browser, browser.get(url)).url.params["retried"] == "3"
+
+
+def test_console_replays_rows_and_discards_the_rest_with_approval(here: Night) -> None:
+    ids = here.publish(5)
+    here.work(INVALID)
+    ann, bob = here.browser("ann", Role.OPERATOR), here.browser("bob", Role.APPROVER)
+    submit(ann, ann.get("/bulk", params={"action": "replay", "row": ids[:2]}))
+    here.release()
+    assert states(here, ids) == ["delivered"] * 2 + ["dead"] * 3
+    preview = ann.get("/bulk?action=discard&state=dead&apply=matching")
+    assert submit(ann, preview).status_code == 403
+    later = here.publish()
+    here.work(INVALID)
+    assert submit(bob, submit(bob, bob.get(preview.url))).status_code == 409, "the approver cannot also discard"
+    submit(ann, ann.get(preview.url))
+    assert [letter.delivery for letter in here.app.operations.dead().items] == later
+
+
+def test_console_corrects_a_payload(here: Night) -> None:
+    here.destination("bank", "zoe")
+    (dead,) = here.publish(tenant="zoe")
+    here.work(UNSURE)
+    browser, path = here.browser("ann", Role.OPERATOR), f"/deliveries/{dead}/correct"
+    assert path in browser.get(f"/deliveries/{dead}").text
+    assert '{"n":1}' not in html.unescape(browser.get(path).text)
+    assert '{"n":1}' in html.unescape(browser.post(path, data={"load": ""}).text)
+    assert here.app.audit.list(limit=1).items[0].entry.target == dead
+    form = {"payload": '{\r\n"n": "</textarea>"}', "reason": "typo"}
+    unchecked = browser.post(path, data=form)
+    assert (unchecked.status_code, unchecked.text.count("</textarea>")) == (409, 1)
+    assert browser.post(path, data={**form, "payload": "{", "settled": "on"}).status_code == 422
+    created = browser.post(path, data={**form, "settled": "on"}).url.path.rpartition("/")[2]
+    assert here.app.operations.payload(created)[1] == b'{\n"n": "</textarea>"}'

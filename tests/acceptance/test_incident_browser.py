@@ -1,0 +1,103 @@
+"""An operator handles an incident in Chromium."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Browser, expect
+from tests.acceptance.cli_rig import LOCAL, SECRET, ok, receiver, until
+from tests.acceptance.console_people import Hands, person, served, started
+from tests.acceptance.console_rig import UNSURE, night
+from tests.services.nginx import behind_nginx
+
+from redrive import Redrive
+from redrive.domain.actor import Role
+from redrive.ledger.queries.criteria import DeadFilter
+from redrive.recovery.preview import Selection
+
+
+@pytest.fixture(scope="module")
+def chromium() -> Iterator[Browser]:
+    with started() as browser:
+        yield browser
+
+
+@pytest.mark.full
+def test_drain_a_backlog_behind_nginx_with_default_settings(
+    chromium: Browser, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("ORDERS_SECRET", SECRET)
+    with receiver() as far, Redrive(f"sqlite:///{tmp_path}/redrive.db") as app:
+        app.init()
+        Path("redrive.toml").write_text(LOCAL.format(port=far.port))
+        ok("destination", "add", "orders", far.url("/orders"), "--secret", "env:ORDERS_SECRET", "--allow-http")
+        far.answers["/orders"] = 503
+        with behind_nginx(tmp_path) as site, chromium.new_context(ignore_https_errors=True) as context:
+            page = context.new_page()
+            page.goto(f"{site.url}/sign-in/{app.tokens.link('ann', Role.OPERATOR)}")
+            page.wait_for_url(f"{site.url}/")
+
+            # Light traffic reaches a long backoff. Heavier traffic then opens the circuit breaker.
+            ids = [app.publish("order.paid", {}, event_id=n).deliveries[0] for n in range(12)]
+            until(lambda: len(far.seen) >= 3 * 12)
+            ids += [app.publish("order.paid", {}, event_id=n).deliveries[0] for n in range(12, 72)]
+            (breaker,) = until(lambda: [scope for scope in app.limits.list() if scope.breaker == "open"])
+
+            ann = Hands(page, keyboard=False)
+            ann.press("Overview", "link")
+            expect(page.locator("main")).to_contain_text("503")
+            ann.press("View orders", "link")
+            expect(page.get_by_role("link", name="Retry now")).to_have_count(0)
+            backoff_ends = max(app.operations.show(one).available_at for one in ids)
+            failures, far.answers["/orders"] = len(far.seen), 200
+            ann.press("Send a test event")
+            ann.press("Retry now", "link")
+            ann.fill("reason", "receiver restarted")
+            ann.press("Retry now")
+            expect(page.get_by_role("status")).to_be_visible()
+            until(lambda: all(one.disposition == "delivered" for one in app.operations.search(limit=100).items))
+            page.reload()
+            expect(page.locator("tbody tr")).to_have_count(0)
+
+        accepted = [headers["webhook-id"] for _, headers, _ in far.seen[failures + 1 :]]  # after the test event
+        assert sorted(accepted) == sorted(ids)
+        starts = [app.operations.attempts(one)[-1].started_at for one in ids]
+        assert min(starts) < breaker.breaker_until_at
+        assert max(starts) < backoff_ends
+        assert app.operations.verify().problems == ()
+
+
+def test_select_rows_and_approve_a_replay_on_a_phone(chromium: Browser, tmp_path: Path) -> None:
+    with night(tmp_path / "ledger.db") as here, served(here) as address:
+        here.destination("crm")
+        here.publish(14)
+        here.work(UNSURE)
+        with person(chromium, here, address, "bob", Role.APPROVER, viewport={"width": 390, "height": 800}) as page:
+            bob = Hands(page, keyboard=False)
+            page.goto(f"{address}/deliveries?state=dead")
+            assert {"acme", "E-14"} <= set(page.locator("tbody tr").first.inner_text().split())
+            assert page.evaluate("document.documentElement.scrollWidth") == 390
+            page.get_by_label("All matching").check()
+            for key in ("E-13", "E-14"):
+                page.get_by_label(key).check()
+            bob.press("Discard…")
+            bob.fill("reason", "test data")
+            bob.press("Discard 2 permanently")
+
+            page.get_by_label("E-12").check()
+            bob.press("Replay…")
+            page.locator("main input:visible").fill("receiver fixed")  # the only field
+            bob.press("Replay 1")
+            page.wait_for_url("**/redrives/rdr_*")
+            here.release()
+
+            plan = here.app.plans.create(Selection(DeadFilter(tenant="acme")), reason="fixed", actor="ann")
+            assert plan.selected == 11
+            page.goto(f"{address}/redrives/{plan.id}")
+            warning, button = (page.locator(one).bounding_box() for one in ("#duplicates", "[value=approve]"))
+            assert warning is not None
+            assert button is not None
+            assert 0 <= button["y"] - warning["y"] - warning["height"] < 20
