@@ -168,6 +168,16 @@ def test_console_replays_rows_and_discards_the_rest_with_approval(here: Night) -
     assert [letter.delivery for letter in here.app.operations.dead().items] == later
 
 
+def test_all_matching_uses_the_time_that_the_list_filtered_by(here: Night) -> None:
+    old = here.publish()
+    here.desk.pass_time(2 * HOUR)
+    here.publish()
+    here.work(INVALID)
+    browser = here.browser()
+    submit(browser, browser.get("/bulk?action=discard&state=all&since=1h&apply=matching"))
+    assert [letter.delivery for letter in here.app.operations.dead().items] == old
+
+
 def test_console_corrects_a_payload(here: Night) -> None:
     here.destination("bank", "zoe")
     (dead,) = here.publish(tenant="zoe")

@@ -189,6 +189,7 @@ def work(far: Far) -> list[str]:
 
 def recovery(far: Far, dead: list[str]) -> None:
     assert "1 delivery would be replayed" in far("replay", "--status", "404").out, "and not all that are dead"
+    far.same("dead", "errors")
     far("dead", "approve-discard", "--status", "404", "--reason", "agreed", "--yes")
     chosen = ("--destination", "lost", "--reason", "mended", "-o", "json")
     far("plan", "rules", "--approve-over", "0", "--reason", "be careful")

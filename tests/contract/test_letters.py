@@ -25,6 +25,7 @@ from redrive.ledger.queries.filters import DeadFilter
 from redrive.operations.operator_api import Operations
 from redrive.recovery import steps
 from redrive.recovery.dead_letters import Letters, close_letters
+from redrive.recovery.obstacles import Scanner
 from redrive.recovery.plans import Pacing, Plans
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
@@ -129,7 +130,7 @@ def test_a_release_and_a_discard_at_once_leave_one_of_them(desk: Desk, first: st
 
     releases = Releases(desk.ledger)
     if first == "release":
-        step: Any = lambda tx, now: steps.step(tx, now, plan.id)  # noqa: E731
+        step: Any = lambda tx, now: steps.step(tx, now, plan.id, Scanner())  # noqa: E731
         second = lambda: letters(desk).discard(Selection(), reason="test data", seen=seen)  # noqa: E731
     else:
         step = lambda tx, now: close_letters(tx, seen.numbers, ("discarded", now, None, "ann", "test data"))  # noqa: E731

@@ -796,6 +796,7 @@ def test_a_dead_letter_carries_its_evidence(graves: Desk) -> None:
     assert oldest.as_dict() == {
         "number": 1,
         "delivery": oldest.delivery,
+        "key": "a0",
         "generation": 0,
         "replay_id": None,
         "state": "open",

@@ -42,6 +42,10 @@ def choose(visit: Visit) -> Response:
     if not matching:
         return visit.go(_PREVIEWS[action], delivery=",".join(ids))
     query = filters.query(visit) | filters.absolute_times(filters.dead_filter(visit))
+    if visit.given("state") != "dead":  # other tabs filter by acceptance time, so the action must too
+        for bound, narrower in (("since", max), ("until", min)):
+            if time := query.pop(bound, None):
+                query[f"accepted_{bound}"] = narrower(time, query.get(f"accepted_{bound}", time))
     if action == "discard":  # an approver must see the same dead letters, even if more arrive
         query.setdefault("until", iso(visit.now + 1))
     elif action != "replay":

@@ -17,5 +17,7 @@ def reschedule(tx: Tx, now: int, due_times: Mapping[int, int], *, actor: str, re
     same.
     """
     times = json.dumps(due_times)
-    tx.run(sql("reschedule_note"), (times, now, str(actor), reason))  # first, because PostgreSQL's trigger requires it
+    if tx.dialect == "postgres":
+        return tx.run(sql("reschedule"), (times, now, str(actor), reason))
+    tx.run(sql("reschedule_note"), (times, now, str(actor), reason))
     return tx.run(sql("reschedule"), (times,))
