@@ -155,14 +155,18 @@ def failed_with(owner: Any, filters: DeadFilter | DeliveryFilter) -> list[Clause
     if filters.response_lost is not None:
         lost = in_doubt(owner.seq, lost_only=True)
         clauses.append(lost if filters.response_lost else ~lost)
+    last: list[Clause] = []
     if filters.error is not None:
-        clauses.append(sa.func.coalesce(latest(ERROR, owner), ABSENT) == filters.error)
+        last.append(sa.func.coalesce(ERROR, ABSENT) == filters.error)
     if filters.location == ABSENT:
-        clauses.append(latest(attempt.c.location, owner).is_(None))
+        last.append(attempt.c.location.is_(None))
     elif filters.location is not None:
         # Include the separator, so that line 4 does not match line 42.
         prefix = filters.location + (" " if ":" in filters.location else ":")
-        clauses.append(latest(sa.func.substr(attempt.c.location + " ", 1, len(prefix)), owner) == prefix)
+        last.append(sa.func.substr(attempt.c.location + " ", 1, len(prefix)) == prefix)
+    if last:
+        unattempted = sa.true() if {filters.error, filters.location} <= {None, ABSENT} else sa.false()
+        clauses.append(sa.func.coalesce(latest(sa.and_(*last), owner), unattempted))
     return clauses
 
 
