@@ -182,6 +182,7 @@ def work(far: Far) -> list[str]:
     assert far("timeline", sent["event_id"]).out.count("accepted") == 3
     assert "added destination lost" in far("timeline", "lost").out
     assert far("dead", "count", "--status", "404", "-o", "json").json["total"] == 1
+    assert far("dead", "errors", "--status", "404", "-o", "json").json["total"] == 1
     dead = far("dead", "list", "-o", "json").json["items"]
     far("dead", "show", dead[0]["delivery"])
     return [one["delivery"] for one in dead]
