@@ -37,7 +37,7 @@ lock: ## Upgrade the pinned dependencies in tools/constraints.txt
 bench: ## Benchmark redrive against comparable libraries
 	@tools/setup --bench
 	@mkdir -p build
-	@$(PY) benchmarks/run.py
+	@$(PY) benchmarks/failures.py; status=$$?; $(PY) benchmarks/run.py && exit $$status
 
 bench-growth: ## Benchmark a million waiting deliveries, five million finished ones and a long-lived snapshot
 	@tools/setup --bench

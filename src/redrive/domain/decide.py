@@ -1,8 +1,7 @@
 """The retry rule: computes a delivery's next state from the outcome of an attempt.
 
-The ledger calls :func:`decide` in the transaction that records the outcome, using the current row and the ledger's
-clock, so a worker's clock or stale reads cannot affect the result. Plain successes are recorded in bulk under the same
-rule (``ledger/sqlite/close.py``, ``ledger/postgres/close.py``).
+The ledger calls :func:`decide` with the current row and the ledger's clock, so a worker's clock or stale reads cannot
+affect the result. Outcomes recorded in bulk follow the same rule (``ledger/lifecycle/failure_batches.py``).
 """
 
 from __future__ import annotations

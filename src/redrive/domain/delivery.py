@@ -251,6 +251,8 @@ class Closing(NamedTuple):
     """Minimum delay of a deferral, in microseconds."""
     delivery_id: bytes = b""
     """Used only for logging."""
+    lease: Lease | None = None
+    """Lets the ledger record a failure without reading the delivery first."""
 
     @classmethod
     def of(cls, lease: Lease, outcome: Outcome, u: float, duration_us: int) -> Closing:
@@ -267,6 +269,7 @@ class Closing(NamedTuple):
             duration_us,
             0,
             lease.delivery_id,
+            lease,
         )
 
 

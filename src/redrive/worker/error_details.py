@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 import inspect
 import os
-import traceback
 from collections.abc import Callable
 from pathlib import PurePath
 from typing import Any, Final
@@ -39,11 +38,16 @@ def location_of(exc: BaseException, package: str) -> str | None:
     """
     if isinstance(exc, BaseExceptionGroup) and (inner := location_of(exc.exceptions[0], package)):
         return inner
-    for frame, line in reversed(list(traceback.walk_tb(exc.__traceback__))):
+    entries, entry = [], exc.__traceback__
+    while entry is not None:  # traceback.walk_tb would compute the line number of every frame
+        entries.append(entry)
+        entry = entry.tb_next
+    for entry in reversed(entries):
+        frame = entry.tb_frame
         # Unlike __name__, __package__ is the same whether a module is imported or run with python -m.
         parent = str(frame.f_globals.get("__package__") or "")
         if path := _application_path(frame.f_code.co_filename, parent, package):
-            text = f"{path}:{line} in {frame.f_code.co_qualname.rpartition('<locals>.')[2]}"
+            text = f"{path}:{entry.tb_lineno} in {frame.f_code.co_qualname.rpartition('<locals>.')[2]}"
             return text.encode(errors="replace").decode()[-MAX_LOCATION:]
     return None
 

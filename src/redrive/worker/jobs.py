@@ -324,10 +324,14 @@ class JobHandler:
         message = message_of(exc) if self._store_error_message and has_message else None
         if isinstance(exc, InvalidArguments):
             message = message_of(exc)
-        return replace(outcome, error=error, location=location_of(exc, self._package), message=message)
+        location = location_of(exc, self._package)
+        if outcome is RAISED and message is None:
+            return _raised_at(error, location)
+        return replace(outcome, error=error, location=location, message=message)
 
     def _tell(self, level: int, context: Context, what: str, exc: BaseException | None = None) -> None:
-        _log.log(level, "%s: handler %s %s", context.delivery_id, self.name, what, exc_info=exc)
+        if _log.isEnabledFor(level):
+            _log.log(level, "%s: handler %s %s", context.delivery_id, self.name, what, exc_info=exc)
 
     async def _ask(self, confirm: ConfirmFunction, context: Context, payload: Any, guard: LeaseGuard) -> Outcome | None:
         """Call the confirm function. Return None if no earlier attempt took effect and the job may run."""
@@ -367,6 +371,12 @@ class JobHandler:
         if exc is not None:
             raise exc
         return there
+
+
+@functools.lru_cache(maxsize=256)
+def _raised_at(error: str | None, location: str | None) -> Outcome:
+    """Return the outcome of an unhandled exception. It is cached because an outage repeats one failure many times."""
+    return replace(RAISED, error=error, location=location)
 
 
 class _TimedOut(Exception):

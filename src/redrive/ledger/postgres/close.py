@@ -1,13 +1,15 @@
-"""Recording outcomes on PostgreSQL: successes in bulk, others through :mod:`redrive.ledger.lifecycle.close`."""
+"""Recording outcomes on PostgreSQL: most in bulk, the others through :mod:`redrive.ledger.lifecycle.close`."""
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from typing import Final
 
 from redrive.domain.delivery import AFTER_SUCCESS, Closed, Closing
 from redrive.domain.outcome import SUCCESS, Flag, OutcomeKind
 from redrive.ledger.lifecycle.close import StateRow, close_one, lock_blocked_gates, store_results
+from redrive.ledger.lifecycle.failure_batches import Failure, Verdict
 from redrive.ledger.postgres.statements import array
 from redrive.ledger.postgres.tx import PostgresTx
 from redrive.ledger.statements import sql, steady
@@ -50,6 +52,19 @@ def close_group(tx: PostgresTx, worker: int, group: Group, closings: Sequence[Cl
     closed = set(done)
     store_results(tx, (c for c in closings if c.seq in closed))
     return {(c.seq, c.fence) for c in closings if c.seq in closed}
+
+
+def close_failures(
+    tx: PostgresTx, worker: int, verdict: Verdict, failures: Sequence[Failure]
+) -> tuple[list[Closing], int]:
+    """Record one batch of failures. Return those that passed the statement's checks, and the ledger's time."""
+    numbers = [(c.seq, c.fence, c.started_at, c.deferrals, c.duration_us, delay) for c, delay in failures]
+    excerpts = json.dumps([c.outcome.error or c.outcome.excerpt for c, _ in failures])
+    messages = json.dumps([c.outcome.message for c, _ in failures])
+    params = (worker, *map(array, zip(*numbers, strict=True)), excerpts, messages, *verdict)
+    ((seqs, now),) = tx.rows(sql("close_failures"), params)
+    done = set(seqs)
+    return [c for c, _ in failures if c.seq in done], now
 
 
 def close_rest(tx: PostgresTx, now: int, worker: int, closings: Sequence[Closing]) -> list[Closed]:

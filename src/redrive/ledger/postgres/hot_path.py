@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from redrive.domain import identity
 from redrive.domain.delivery import Closed, Closing, Lease
 from redrive.domain.ports import Claimed, Extended, Granted, Wants, unheard
+from redrive.ledger.lifecycle import failure_batches
 from redrive.ledger.lifecycle.cancelled_claims import Leftovers
+from redrive.ledger.lifecycle.failure_batches import Failure, Verdict
 from redrive.ledger.postgres import close as closing
 from redrive.ledger.postgres.connect import state_of
 from redrive.ledger.postgres.connections import Dedicated
@@ -139,6 +141,8 @@ class HotPath:
             done: set[tuple[int, int]] = set()
             for group, members in closing.successes(closings).items():
                 done |= self._close_group(conn, worker, group, members)
+            for verdict, failures in failure_batches.batches(closings).items():
+                done |= self._close_failures(conn, worker, verdict, failures)
             if len(done) == len(closings):
                 return [Closed.APPLIED] * len(closings)
             results = []
@@ -171,6 +175,19 @@ class HotPath:
             if state_of(exc) != LOCK_NOT_AVAILABLE:
                 raise
             return set()
+
+    def _close_failures(
+        self, conn: psycopg.Connection[Any], worker: int, verdict: Verdict, failures: Sequence[Failure]
+    ) -> set[tuple[int, int]]:
+        try:
+            done, now = self._statement(conn, "close", lambda tx: closing.close_failures(tx, worker, verdict, failures))
+        except Exception as exc:
+            if state_of(exc) != LOCK_NOT_AVAILABLE:
+                raise
+            return set()
+        if verdict.cause:
+            failure_batches.report_dead_letters(done, verdict.cause, now)
+        return {(c.seq, c.fence) for c in done}
 
     def _close_rest(self, conn: psycopg.Connection[Any], worker: int, rest: Sequence[Closing]) -> list[Closed]:
         def work(tx: PostgresTx) -> list[Closed]:

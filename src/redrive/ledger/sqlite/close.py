@@ -1,14 +1,17 @@
-"""Recording outcomes on SQLite: successes in bulk, others through :mod:`redrive.ledger.lifecycle.close`."""
+"""Recording outcomes on SQLite: most in bulk, the others through :mod:`redrive.ledger.lifecycle.close`."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from redrive.domain.delivery import AFTER_SUCCESS, Closed, Closing
+from redrive.domain.metrics import Counted
 from redrive.domain.outcome import SUCCESS, Flag
 from redrive.ledger.lifecycle.close import close_one, store_results
+from redrive.ledger.lifecycle.failure_batches import Failure, Verdict, batches, report_dead_letters
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
 
@@ -17,16 +20,44 @@ _DURATION_MAX: Final = (1 << _DURATION_BITS) - 1
 
 
 def close(tx: RawTx, now: int, worker: int, closings: Sequence[Closing]) -> list[Closed]:
-    """Record attempt outcomes, in bulk for successes that have a current lease and no response excerpt."""
-    plain = [c.outcome.kind in SUCCESS and c.outcome.excerpt is None for c in closings]
-    short = [c for c, is_plain in zip(closings, plain, strict=True) if is_plain]
-    if not short or not _close_successes(tx, now, short):
-        return [close_one(tx, now, worker, c) for c in closings]
-    store_results(tx, short)
-    return [
-        Closed.APPLIED if is_plain else close_one(tx, now, worker, c)
-        for c, is_plain in zip(closings, plain, strict=True)
-    ]
+    """Record attempt outcomes, and return their results in input order."""
+    done: set[int] = set()
+    successes = [c for c in closings if c.outcome.kind in SUCCESS and c.outcome.excerpt is None]
+    if successes and _close_successes(tx, now, successes):
+        store_results(tx, successes)
+        if len(successes) == len(closings):
+            return [Closed.APPLIED] * len(closings)
+        done.update(map(id, successes))
+    for verdict, failures in batches(closings).items():
+        if _close_failures(tx, now, verdict, failures):
+            done.update(id(c) for c, _ in failures)
+    return [Closed.APPLIED if id(c) in done else close_one(tx, now, worker, c) for c in closings]
+
+
+def _close_failures(tx: RawTx, now: int, verdict: Verdict, failures: Sequence[Failure]) -> bool:
+    """Record one batch of failures. Write nothing and return False if any fails the statement's checks."""
+    *attempt_columns, ambiguous, cause, policy_version = verdict
+    rows = {
+        c.seq: (
+            c.fence,
+            c.duration_us,
+            None if cause else now + delay,
+            c.outcome.error or c.outcome.excerpt,
+            c.outcome.message,
+        )
+        for c, delay in failures
+    }
+    with tx.savepoint() as savepoint:
+        if tx.run(sql("failure_attempts"), (json.dumps(rows), now, *attempt_columns)) != len(rows):
+            savepoint.undo()
+            return False
+    seqs = json.dumps(list(rows))
+    tx.run(sql("failure_states"), (seqs, cause is None, verdict.category, ambiguous))
+    if cause:
+        tx.run(sql("failure_dead_letters"), (seqs, now, cause, policy_version))
+        tx.run(sql("work_counter_add"), (json.dumps([[Counted.DEATHS, "", "", "", len(rows)]]), 0, now))
+        tx.after_commit.append(partial(report_dead_letters, [c for c, _ in failures], cause, now))
+    return True
 
 
 def _close_successes(tx: RawTx, now: int, closings: Sequence[Closing]) -> bool:

@@ -1,0 +1,87 @@
+"""Decide ordinary failures from their leases, so that they can be recorded in bulk without first reading each delivery.
+
+A lease has every input of the retry rule except two: a cancellation requested since the claim, and the ledger's time.
+The statement that records a batch checks both, along with the fencing token. It skips any delivery that fails a check,
+and that outcome goes through :func:`redrive.ledger.lifecycle.close.close_one`.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from operator import itemgetter
+from typing import Final, NamedTuple
+
+from redrive.domain.decide import decide
+from redrive.domain.delivery import Cause, Closing, Disposition, Standing
+from redrive.domain.gates import blocks
+from redrive.domain.outcome import Flag, OutcomeKind
+from redrive.ledger.lifecycle.dead_letter_feed import Committed, announce
+from redrive.ledger.lifecycle.dead_letter_log import DEATHS
+from redrive.ledger.tables import policies
+
+_FAILURES: Final = (OutcomeKind.RETRYABLE, OutcomeKind.PERMANENT, OutcomeKind.UNKNOWN)
+_SPECIAL: Final = (Flag.TOLD_TO_WAIT | Flag.RECEIVER_DUPLICATE).value
+_MAX_BIGINT: Final = 2**63 - 1
+
+
+class Verdict(NamedTuple):
+    """The values that all failures of a batch share, in the order of the SQL parameters."""
+
+    outcome: str
+    category: str
+    status: int | None
+    retry_after_us: int | None
+    flags: int
+    location: str | None
+    ambiguous: int
+    cause: str | None
+    """Why the deliveries become dead letters, or None if they are retried."""
+    policy_version: int
+
+
+Failure = tuple[Closing, int]
+"""An outcome and its retry delay in microseconds."""
+
+
+def batches(closings: Sequence[Closing]) -> dict[Verdict, list[Failure]]:
+    """Group the failures that change only their own delivery. Each group is in ``seq`` order, to avoid deadlocks."""
+    failures = sorted((c for c in closings if c.outcome.kind in _FAILURES), key=itemgetter(0))
+    if not failures or len({c.seq for c in closings}) < len(closings):  # outcomes of one delivery must stay in order
+        return {}
+    groups: defaultdict[tuple[object, ...], list[Failure]] = defaultdict(list)
+    for closing in failures:
+        lease, outcome = closing.lease, closing.outcome
+        if lease is None or blocks(outcome) or not 0 <= (outcome.retry_after_us or 0) <= _MAX_BIGINT:
+            continue
+        if (policy := policies.known(lease.policy_version)) is None:
+            continue  # close_one loads it
+        state = Standing(Disposition.LEASED, lease.attempt, lease.max_attempts, lease.deadline_at, 0, lease.ambiguous)
+        decision = decide(state, outcome, policy, lease.started_at, closing.u)
+        cause, flags = decision.cause, decision.flags._value_
+        if cause is Cause.AGE_EXHAUSTED or flags & _SPECIAL:  # a pause may have extended the deadline
+            continue
+        # Raw values and a plain tuple, because this runs for every failure.
+        verdict = (
+            outcome.kind._value_,
+            outcome.category._value_,
+            outcome.status,
+            outcome.retry_after_us,
+            flags,
+            outcome.location,
+            int(decision.ambiguous),
+            None if cause is None else cause._value_,
+            lease.policy_version,
+        )
+        groups[verdict].append((closing, decision.delay_us))
+    return {Verdict._make(verdict): members for verdict, members in groups.items()}
+
+
+def report_dead_letters(closings: Iterable[Closing], cause: str, now: int) -> None:
+    """Log and announce the dead letters of a committed batch."""
+    for closing in closings:
+        assert closing.lease is not None
+        category, error = closing.outcome.category, closing.outcome.error
+        last = category if error is None else f"{category} ({error})"
+        DEATHS.tell(closing.delivery_id, closing.lease.handler, cause, last)
+        announce(Committed(closing.delivery_id, closing.generation, now))
