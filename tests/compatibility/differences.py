@@ -172,5 +172,8 @@ def _commands(text: str) -> dict[str, list[Parameter]]:
         assert isinstance(node, ast.AnnAssign)
         by_place = not names.startswith("-")  # then nobody types its name
         known = frozenset({f"argument {sum(one.by_place for one in options) + 1}"} if by_place else names.split("/"))
-        options.append(Parameter(known, by_place, types(node.annotation), node.value))
+        accepted = types(node.annotation)
+        if "list[str]" in accepted:  # a repeatable argument also accepts a single value
+            accepted |= {"str"}
+        options.append(Parameter(known, by_place, accepted, node.value))
     return found
