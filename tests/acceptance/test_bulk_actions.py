@@ -193,3 +193,12 @@ def test_console_corrects_a_payload(here: Night) -> None:
     assert browser.post(path, data={**form, "payload": "{", "settled": "on"}).status_code == 422
     created = browser.post(path, data={**form, "settled": "on"}).url.path.rpartition("/")[2]
     assert here.app.operations.payload(created)[1] == b'{\n"n": "</textarea>"}'
+
+
+@pytest.mark.parametrize("name", ["key", "scope", "tenant", "destination", "handler"])
+def test_console_filters_by_the_literal_value_all(here: Night, name: str) -> None:
+    other: dict[str, Any] = {"handler": "export", "key": "one", "policy": SLOW, "allow_unknown": True}
+    ids = [here.app.enqueue(**job).delivery_id for job in (other, {**other, "key": "two", name: "all"})]
+    browser = here.browser()
+    submit(browser, browser.get(f"/bulk?action=cancel&state=all&category=all&apply=matching&{name}=all"))
+    assert states(here, ids) == ["waiting", "cancelled"]

@@ -27,6 +27,11 @@ if TYPE_CHECKING:
     from redrive.auth.denials import Refusals
     from redrive.console.background_queries import Late
 
+_ALL_MEANS_UNSET: Final = frozenset(
+    {"state", "category", "cause", "status", "generation", "doubt", "response_lost", "settled", "redrive"}
+    | {"since", "until", "last", "action", "source"}
+)
+"""Parameters for which ``all`` cannot be a real value. A key, tenant or handler can be named ``all``."""
 THEME: Final = "redrive_theme"
 THEMES: Final = ("light", "dark")
 SEEN: Final = "seen-"
@@ -121,9 +126,9 @@ class Asked:
         return self.back(found.path.removeprefix(self.base) + (f"?{found.query}" if found.query else ""))
 
     def given(self, name: str) -> str | None:
-        """Return a form field or else a query parameter. Return None if it is missing, empty or ``all``."""
+        """Return a form field or else a query parameter. Return None if it is missing or sets no filter."""
         text = self.form.get(name, self.request.query_params.get(name, "")).strip()
-        return None if text in ("", "all") else text
+        return None if not text or (text == "all" and name in _ALL_MEANS_UNSET) else text
 
     @property
     def seen(self) -> dict[str, str]:
