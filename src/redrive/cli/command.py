@@ -184,6 +184,8 @@ GLOBAL: Final[Mapping[str, Any]] = {
     ),
     "no_input": _global_option(bool, "--no-input", text="Fail instead of prompting for confirmation"),
 }
+REMOTE: Final = ("redrive.client.", "redrive.cli.remote")
+"""Module prefixes of the API client. Kept for compatibility."""
 UNWRITABLE: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
 _FALSY: Final = {"quiet": False, "verbose": 0, "no_input": False}
 ALWAYS: Final = ("ledger", "environment", "app")

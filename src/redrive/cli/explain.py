@@ -13,11 +13,14 @@ from redrive.cli.output import ago, counted, plural, safe, utc
 from redrive.domain.outcome import OutcomeKind
 from redrive.insight import capacity
 from redrive.insight.explanation import Known as Known
-from redrive.insight.explanation import describe
+from redrive.insight.explanation import describe, last_result
+from redrive.insight.explanation import reason as reason
 from redrive.insight.situation import FailingDestination
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import (
     Count,
+    DeadLetterView,
+    DeliveryView,
     PauseView,
     StatusView,
     TimelineEntry,
@@ -40,6 +43,11 @@ _STYLES: Final = {
 def explain(known: Known) -> str:
     """Explain a delivery's state as ``cause | next step``."""
     return str(describe(known))
+
+
+def last(view: DeliveryView | DeadLetterView) -> str:
+    """Format the last attempt's result for a list."""
+    return last_result(view)
 
 
 def pause_text(pause: PauseView, names: Mapping[str, str], now: int) -> str:

@@ -55,8 +55,9 @@ def filter_options(of: type[DeliveryFilter | DeadFilter]) -> dict[str, Any]:
     }
 
 
+COMMON_FILTERS: Mapping[str, Any] = filter_options(DeliveryFilter)
 LIST_FILTERS: Mapping[str, Any] = {
-    **filter_options(DeliveryFilter),
+    **COMMON_FILTERS,
     "state": filter_option(
         list[str] | None,
         "--state",

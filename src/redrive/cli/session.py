@@ -17,7 +17,8 @@ from redrive.errors import ConfigError
 if TYPE_CHECKING:
     from redrive.app import Redrive
     from redrive.cli.remote import RemoteApp
-    from redrive.client.protocols import Backend, OperationsProtocol
+    from redrive.client.protocols import Backend, HistoryProtocol, InsightProtocol, OperationsProtocol
+    from redrive.doctor.diagnosis import Diagnosis
 
 _ADDRESSES: Final = ("allowed_private", "allowed_ports", "allow_http")
 
@@ -151,6 +152,20 @@ class Session:
     def operations(self) -> OperationsProtocol:
         """The operator API of the ledger."""
         return self.backend().operations
+
+    @property
+    def insight(self) -> InsightProtocol:
+        """The explanations and statistics of the ledger."""
+        return self.backend().insight
+
+    @property
+    def history(self) -> HistoryProtocol:
+        """The timelines of events, destinations and replays."""
+        return self.backend().history
+
+    def examine(self) -> Diagnosis:
+        """Check the ledger for retry loops."""
+        return self.backend().examine()
 
     @property
     def drain_s(self) -> float:

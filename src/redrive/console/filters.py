@@ -67,6 +67,24 @@ def _read(visit: Visit, name: str) -> Any:
     return NO_DESTINATION if (name, text) == ("destination", NOWHERE) else text
 
 
+def destination(visit: Visit) -> str | None:
+    """Return the destination filter, if set."""
+    value: str | None = _read(visit, "destination")
+    return value
+
+
+def redrive(visit: Visit) -> str | None:
+    """Return the replay ID filter, if set, after checking access to the replay."""
+    value: str | None = _read(visit, "redrive")
+    return value
+
+
+def doubt(visit: Visit) -> bool | None:
+    """Return the ambiguous outcome filter, if set."""
+    value: bool | None = _read(visit, "doubt")
+    return value
+
+
 def common(visit: Visit) -> dict[str, Any]:
     """Return the filter arguments shared by deliveries and dead letters, limited to what the user may see."""
     values = {one.field: _read(visit, name) for name, one in _PARAMETERS.items()}

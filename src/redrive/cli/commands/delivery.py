@@ -31,12 +31,22 @@ from redrive.cli.session import Session
 from redrive.cli.values import read_seconds
 from redrive.domain.effect import Ambiguity
 from redrive.errors import InvalidInput, ResultUnavailable
-from redrive.insight.explanation import last_result, request_count
+from redrive.insight.explanation import Known, last_result, request_count
+from redrive.insight.reasons import Reason as StateReason
 from redrive.ledger.limits.pauses import Board
 from redrive.ledger.records import DeliveryView
 
 group = typer.Typer(help="List, inspect, hold or cancel deliveries.", no_args_is_help=True)
 Id = Annotated[str, typer.Argument(help="Delivery ID (dlv_...)", metavar="ID")]
+
+
+def known(session: Session, delivery: str) -> Known:
+    """Read the data needed to explain a delivery. Kept for compatibility; commands use ``insight.explain``."""
+    operations = session.operations
+    view, attempts, entries = operations.show(delivery), operations.attempts(delivery), operations.timeline(delivery)
+    why = session.insight.why(delivery)
+    reasons = (StateReason(why.code, why.text, why.since_at, why.until_at), *why.also)
+    return Known(view, attempts, entries, operations.destination_names(), session.now(), reasons)
 
 
 def list_(

@@ -87,6 +87,11 @@ class Line(NamedTuple):
     hold: str | None = None
     """Why a waiting delivery is held. ``operator`` means a manual hold."""
 
+    @property
+    def in_doubt(self) -> bool:
+        """Whether an attempt may have taken effect."""
+        return self.ambiguity is not None
+
 
 class Dropped(NamedTuple):
     """A suggestion to broaden a delivery search by removing one filter, with the number that would then match."""
