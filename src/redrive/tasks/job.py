@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
+import json
 from collections.abc import Awaitable, Callable
-from datetime import timedelta
+from datetime import date, time, timedelta
+from decimal import Decimal
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, overload
+from uuid import UUID
 
 from redrive.errors import ConfigError, PayloadInvalid, ResultUnavailable
 from redrive.producer.results import Job
@@ -47,8 +50,11 @@ class ReturnValue:
         return self._results()
 
     def dump(self, value: object) -> object:
-        """Return a value's JSON form."""
-        return self._codec.dump(value)
+        """Return a value's JSON form. Dates, UUIDs and decimals that the annotation cannot restore become strings."""
+        try:
+            return self._codec.dump(value)
+        except PayloadInvalid:  # the job has already run, so rejecting the value would lose it
+            return self._codec.dump(json.loads(json.dumps(value, default=_as_string, allow_nan=False)))
 
     def load(self, stored: object) -> Any:
         """Restore a value from its JSON form."""
@@ -59,6 +65,14 @@ class ReturnValue:
                 f"the job succeeded, but its result does not match the task's return annotation: {exc}",
                 hint="to read the stored JSON, use app.results.wait(job.delivery_id)",
             ) from None
+
+
+def _as_string(value: object) -> str:
+    if isinstance(value, date | time):
+        return value.isoformat()
+    if isinstance(value, UUID | Decimal):
+        return str(value)
+    raise TypeError(f"{type(value).__name__} cannot be stored as JSON")
 
 
 class TaskJob(Job, Generic[R_co]):
