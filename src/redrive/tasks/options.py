@@ -34,12 +34,14 @@ _CELERY: Final = {
     "bind": "declare ctx: redrive.Context as the first parameter",
     "countdown": "use delay=",
     "eta": "use at=",
+    "ignore_result": "use @app.task(store_result=False)",
     "max_retries": "use policy=Policy(max_attempts=...), which includes the first attempt",
+    "queue": "select tasks by name with redrive worker --handler NAME",
     "rate_limit": "run redrive limit set --handler NAME --rate RATE",
     "retry_backoff": "retries use exponential backoff by default",
-    "soft_time_limit": "use timeout=",
+    "soft_time_limit": "use timeout=, which interrupts a sync task only with isolate=True",
     "task_id": "use key=",
-    "time_limit": "use timeout=",
+    "time_limit": "use timeout= with isolate=True",
 }
 
 
