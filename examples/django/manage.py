@@ -1,4 +1,4 @@
-"""Django's commands: `python manage.py migrate`, `runserver`, `test`."""
+"""Django's commands: `python manage.py migrate`, `runserver`, `redrive worker`, `test`."""
 
 import os
 

@@ -1,15 +1,16 @@
-"""One page: sign up."""
+"""The sign-up page, and the console for users created with `manage.py createsuperuser`."""
 
 from __future__ import annotations
 
-from django.db import connection, transaction
+from django.contrib import admin
+from django.db import transaction
 from django.http import HttpRequest, JsonResponse
-from django.urls import path
+from django.urls import include, path
 from django.views.decorators.csrf import csrf_exempt
 from django.views.decorators.http import require_POST
 
-from shop.jobs import jobs
 from shop.models import Customer
+from shop.tasks import welcome
 
 
 @csrf_exempt
@@ -18,8 +19,8 @@ def sign_up(request: HttpRequest) -> JsonResponse:
     """Create the customer and enqueue the welcome email in one transaction."""
     with transaction.atomic():
         customer = Customer.objects.create(email=request.POST["email"])
-        jobs.enqueue("welcome", customer.pk, key=customer.pk, connection=connection)
+        welcome.enqueue(customer.pk)
     return JsonResponse({"id": customer.pk}, status=201)
 
 
-urlpatterns = [path("customers", sign_up)]
+urlpatterns = [path("customers", sign_up), path("admin/", admin.site.urls), path("redrive/", include("redrive.contrib.django.urls")),]

@@ -1,16 +1,13 @@
-"""The shop's background jobs."""
+"""The shop's background tasks."""
 
 from __future__ import annotations
 
-from django.conf import settings
-
-from redrive import Context, Redrive, Retry
+from redrive import Context, Retry
+from redrive.contrib.django import app
 from shop.models import Customer
 
-jobs = Redrive(f"sqlite:///{settings.DATABASES['default']['NAME']}")
 
-
-@jobs.handler("welcome", timeout="30s")
+@app.task(timeout="30s")
 def welcome(ctx: Context, customer_id: int) -> None:
     """Email a customer. The mail server deduplicates by delivery ID."""
     customer = Customer.objects.get(pk=customer_id)

@@ -1,0 +1,5 @@
+"""Django integration. Add this package to ``INSTALLED_APPS``, and import ``app`` to define tasks or publish events."""
+
+from redrive.contrib.django.application import app
+
+__all__ = ["app"]

@@ -1,0 +1,125 @@
+"""The project's application, which uses Django's database and transactions."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import threading
+from dataclasses import replace
+from typing import Any, Final, TypeVar
+
+from asgiref.sync import sync_to_async
+from django.core.exceptions import ImproperlyConfigured
+from django.db import connections
+
+from redrive.app import Redrive
+from redrive.contrib.django.conf import Config, check_keys, read_config
+from redrive.contrib.django.databases import is_testing, ledger_url, sqlite_url, temporary_database
+from redrive.errors import ConfigError
+from redrive.ledger import opening
+from redrive.ledger.base import Ledger, Order
+
+T = TypeVar("T")
+WORKER_APP: Final = "redrive.contrib.django.worker:app"
+_OPTIONS: Final = inspect.signature(Redrive).parameters.keys() - {"ledger", "environment"}
+
+
+class DjangoRedrive(Redrive):
+    """An application whose ledger is in a Django database. Writes join that database's ``atomic()`` block, if any."""
+
+    def __init__(self, config: Config) -> None:
+        check_keys("REDRIVE['OPTIONS']", config.options, _OPTIONS)
+        self.config = config
+        self.was_used = False
+        """Whether a test ledger needs emptying, which is too slow to do after every test."""
+        self._configured_name = self._name
+        self._followed: tuple[object, bool] | None = None
+        self._following = threading.RLock()
+        self._shared_url: str | None = None
+        super().__init__("", environment=config.environment, **config.options)
+        self._worker = replace(self._worker, solo_app=self._worker.solo_app or WORKER_APP)
+
+    def _begin_anew(self) -> None:
+        self._following = threading.RLock()
+        super()._begin_anew()
+
+    @property
+    def connection(self) -> Any:
+        """This thread's Django connection to the ledger's database."""
+        return connections[self.config.database]
+
+    @property
+    def _name(self) -> object:
+        return connections.settings[self.config.database]["NAME"]
+
+    @property
+    def has_test_database(self) -> bool:
+        """Whether a test runner has replaced the configured database."""
+        return is_testing() and self._name != self._configured_name
+
+    @property
+    def url(self) -> str:
+        """The ledger's URL."""
+        self._follow_database()
+        return self._url
+
+    @url.setter
+    def url(self, url: str) -> None:
+        self._url, self._place, self._in_use = url, opening.located(url), False
+
+    @property
+    def ledger(self) -> Ledger:
+        """The ledger, opened on first access."""
+        self._follow_database()
+        self.was_used |= not self.is_sandboxed
+        return super().ledger
+
+    def init(self) -> list[str]:
+        """Create or migrate the ledger, and return the names of the migrations applied."""
+        self._follow_database()
+        return super().init()
+
+    def locate(self) -> None:
+        """Find a SQLite ledger before any fork. Errors are left for first use, as some commands need no database."""
+        with contextlib.suppress(ConfigError, ImproperlyConfigured):
+            if self.connection.vendor == "sqlite" and not self.connection.is_in_memory_db():
+                self._follow_database()
+
+    def _follow_database(self) -> None:
+        """Move to the current database. Test runners rename it without sending a signal."""
+        state = (self._name, is_testing())
+        with self._following:
+            if state == self._followed:
+                return
+            # A run with only SimpleTestCase creates no test database, and must not reach the real ledger.
+            is_off_limits = is_testing() and not self.has_test_database
+            shared = None if is_off_limits else ledger_url(self.connection, self.config.ledger_parameters)
+            self._followed, self._shared_url = state, shared
+            self.close()
+            self.url = shared or sqlite_url(temporary_database())
+            if shared is None:
+                self.init()
+
+    def current_transaction(self) -> Any:
+        """Return Django's connection if it is in an ``atomic()`` block on the ledger's database, otherwise None."""
+        connection, url = self.connection, self.url
+        is_shared = self._shared_url is not None and url.startswith(self._shared_url)  # a sandbox appends its schema
+        return connection if is_shared and connection.in_atomic_block else None
+
+    def _take(self, order: Order[T], connection: Any) -> T:
+        if connection is None and (connection := self.current_transaction()) is not None and order.path == self.path:
+            order = replace(order, path=self._path_of(connection))
+        return super()._take(order, connection)
+
+    async def _take_async(self, order: Order[T], connection: Any) -> T:
+        # Async code is in a transaction if a sync caller opened one around async_to_sync().
+        if connection is None and await sync_to_async(self.current_transaction)() is not None:
+            return await sync_to_async(self._take)(order, None)
+        return await super()._take_async(order, connection)
+
+    def remove_handler(self, name: str) -> None:
+        """Unregister a handler, if it exists, so that it can be registered with other options."""
+        self._handlers.pop(name, None)
+
+
+app: Final = DjangoRedrive(read_config())

@@ -1,0 +1,52 @@
+"""Connects the ledger to Django's migrations, system checks and test runner."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+from django.apps import AppConfig
+from django.core import checks
+from django.db.backends.signals import connection_created
+from django.db.models.signals import post_migrate, pre_migrate
+
+from redrive.contrib.django import test_database
+from redrive.contrib.django.application import app
+from redrive.ledger.sqlite.connect import wal_defect
+
+
+class RedriveConfig(AppConfig):  # type: ignore[misc]
+    """The configuration of ``redrive.contrib.django``."""
+
+    name = "redrive.contrib.django"
+    label = "redrive"
+
+    def ready(self) -> None:
+        app.locate()
+        test_database.default_to_file()
+        checks.register(_check_database)
+        connection_created.connect(_leave_checkpoints_to_redrive)
+        pre_migrate.connect(_migrate_ledger, sender=self)  # first, so that data migrations can enqueue
+        post_migrate.connect(test_database.empty_after_flush, sender=self)
+
+
+def _migrate_ledger(using: str, verbosity: int, stdout: Any = None, **_: object) -> None:
+    if using != app.config.database:
+        return
+    if (steps := app.init()) and verbosity:
+        (stdout or sys.stdout).write(f"Migrated the redrive ledger to {steps[-1]}.\n")
+    test_database.disconnect_when_needed()
+
+
+def _leave_checkpoints_to_redrive(connection: Any, **_: object) -> None:
+    if connection.alias == app.config.database and connection.vendor == "sqlite" and wal_defect():
+        connection.connection.execute("PRAGMA wal_autocheckpoint = 0")
+
+
+def _check_database(**_: object) -> list[Any]:
+    mode = app.connection.settings_dict["OPTIONS"].get("transaction_mode") or "DEFERRED"
+    if app.connection.vendor != "sqlite" or mode.upper() != "DEFERRED":
+        return []
+    message = "SQLite transactions can fail with 'database is locked' while a redrive worker is running."
+    hint = f"Add 'OPTIONS': {{'transaction_mode': 'IMMEDIATE'}} to DATABASES[{app.config.database!r}]."
+    return [checks.Warning(message, hint=hint, id="redrive.W001")]

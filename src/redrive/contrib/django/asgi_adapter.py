@@ -1,0 +1,76 @@
+"""Calls an ASGI application from a Django view, under WSGI or ASGI."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
+from tempfile import SpooledTemporaryFile
+from typing import IO, TYPE_CHECKING, Any, Final
+
+from asgiref.sync import async_to_sync
+from django.core.handlers.asgi import ASGIRequest
+from django.http import FileResponse, HttpRequest, HttpResponse, HttpResponseBase
+
+if TYPE_CHECKING:
+    from starlette.types import ASGIApp, Message, Scope
+
+MAX_IN_MEMORY: Final = 1024 * 1024
+"""Larger responses, such as CSV exports, are buffered in a temporary file."""
+
+
+def call_asgi(application: ASGIApp, request: HttpRequest, root_path: str, *, user: object) -> HttpResponseBase:
+    """Return the response of an application that is mounted at ``root_path``."""
+    scope = {**_scope(request), "root_path": root_path, "user": user}
+    with contextlib.ExitStack() as cleanup:
+        body = cleanup.enter_context(SpooledTemporaryFile(MAX_IN_MEMORY))
+        start = async_to_sync(_exchange)(application, scope, request.body, body)
+        size = body.tell()
+        body.seek(0)
+        if size <= MAX_IN_MEMORY:
+            response = HttpResponse(body.read(), status=start["status"])
+        else:
+            response = FileResponse(body, status=start["status"])
+            cleanup.pop_all()  # the response closes the file
+            if isinstance(request, ASGIRequest):  # Django would read a sync iterator into memory
+                response.streaming_content = _chunks(body)
+    for name, value in start["headers"]:
+        if name == b"set-cookie":
+            response.cookies.load(value.decode("latin-1"))
+        else:
+            response[name.decode("latin-1")] = value.decode("latin-1")
+    return response
+
+
+def _scope(request: HttpRequest) -> dict[str, Any]:
+    headers = {name.lower(): str(value) for name, value in request.headers.items()} | {"host": request.get_host()}
+    return {
+        "type": "http",
+        "method": request.method,
+        "scheme": request.scheme,
+        "path": request.path,
+        "query_string": request.META.get("QUERY_STRING", "").encode(),
+        "headers": [(name.encode(), value.encode("latin-1", "replace")) for name, value in headers.items()],
+        "client": (request.META.get("REMOTE_ADDR", ""), 0),
+    }
+
+
+async def _exchange(application: ASGIApp, scope: Scope, posted: bytes, body: IO[bytes]) -> Message:
+    """Write the response's body to ``body``, and return its status and headers."""
+    incoming: asyncio.Queue[Message] = asyncio.Queue()
+    incoming.put_nowait({"type": "http.request", "body": posted})
+    start: Message = {}
+
+    async def send(message: Message) -> None:
+        if message["type"] == "http.response.start":
+            start.update(message)
+        else:
+            body.write(message.get("body", b""))
+
+    await application(scope, incoming.get, send)
+    return start
+
+
+async def _chunks(body: IO[bytes]) -> AsyncIterator[bytes]:
+    while chunk := await asyncio.to_thread(body.read, MAX_IN_MEMORY):
+        yield chunk

@@ -1,0 +1,69 @@
+"""The stored form of a task call, and the lookup of the task that it names."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, fields, replace
+from datetime import datetime
+from typing import Any, Final, Self
+
+from django.tasks import Task
+from django.tasks.exceptions import InvalidTask
+from django.utils.json import normalize_json
+
+from redrive.errors import PayloadInvalid, UnknownHandler
+
+DECLARED: Final[dict[str, Task]] = {}
+"""The tasks that this process has declared for a redrive backend, by module path."""
+
+
+def plain(value: object) -> Any:
+    """Convert a value to JSON types by Django's rules. Dictionary keys become strings, as in a ``JSONField``."""
+    return json.loads(json.dumps(normalize_json(value)))
+
+
+@dataclass(frozen=True)
+class Call:
+    """A job's payload. Only ``task`` is required, so that schedules and other producers can write one."""
+
+    task: str
+    args: list[Any] = field(default_factory=list)
+    kwargs: dict[str, Any] = field(default_factory=dict)
+    queue_name: str | None = None
+    priority: int = 0
+    run_after: str | None = None
+
+    @classmethod
+    def of(cls, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Self:
+        """Describe a call. Raises ``TypeError`` for an argument that is not JSON-serializable."""
+        run_after = None if task.run_after is None else task.run_after.isoformat()
+        return cls(task.module_path, plain(args), plain(kwargs), task.queue_name, task.priority, run_after)
+
+    @classmethod
+    def parse(cls, payload: object) -> Self:
+        """Read a payload, or raise :class:`PayloadInvalid`."""
+        if isinstance(payload, dict) and isinstance(payload.get("task"), str):
+            call = cls(**{each.name: payload[each.name] for each in fields(cls) if each.name in payload})
+            if isinstance(call.args, list) and isinstance(call.kwargs, dict):
+                return call
+        raise PayloadInvalid('the payload must have the form {"task": "module.function", "args": [], "kwargs": {}}')
+
+    def resolve(self, backend: str) -> Task:
+        """Return the task with this call's options, or raise :class:`UnknownHandler`. Never imports anything."""
+        task = DECLARED.get(self.task)
+        if task is None:  # it may be declared for another backend, and enqueued with using(backend=...)
+            module, _, name = self.task.rpartition(".")
+            task = inspect.getattr_static(sys.modules.get(module), name, None)
+        if task is None or not issubclass(type(task), Task):
+            raise UnknownHandler(
+                f"no task {self.task[:200]!r} is loaded; deploy it, or add its module to REDRIVE['TASK_MODULES']"
+            )
+        try:
+            run_after = None if self.run_after is None else datetime.fromisoformat(self.run_after)
+            queue_name = self.queue_name or task.queue_name
+            return replace(task, backend=backend, queue_name=queue_name, priority=self.priority, run_after=run_after)
+        except (InvalidTask, TypeError, ValueError):
+            raise PayloadInvalid("the payload's queue_name, priority or run_after is invalid") from None

@@ -1,0 +1,91 @@
+"""Runs Django's tasks in a worker."""
+
+from __future__ import annotations
+
+import inspect
+import logging
+import math
+import time
+from collections.abc import Awaitable
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from asgiref.sync import sync_to_async
+from django.tasks import TaskContext, TaskResult, TaskResultStatus
+from django.tasks.signals import task_finished, task_started
+from django.utils import timezone
+
+from redrive.contrib.django.application import app
+from redrive.contrib.django.backend.calls import Call, plain
+from redrive.contrib.django.backend.results import read_history, task_result, unavailable, with_value
+from redrive.domain.outcome import Category
+from redrive.domain.signals import NoOp, Snooze
+from redrive.errors import LedgerError, PayloadInvalid, UnknownHandler
+from redrive.worker.context import Context
+from redrive.worker.django import drop_broken_connections
+from redrive.worker.error_details import InvalidArguments
+from redrive.worker.outcomes import instead_of_result
+
+_LOOKUPS: Final = 20
+_LOOKUP_INTERVAL: Final = "30s"
+"""An unknown task is postponed before it is dead-lettered, because a deployment may be replacing the workers."""
+_log = logging.getLogger("redrive.django")
+
+
+@dataclass(frozen=True, slots=True)
+class QueueHandler:
+    """The handler for a backend's queues. It starts in a thread, and hands async tasks to the worker's event loop."""
+
+    sender: type
+    alias: str
+    options: dict[str, Any]
+
+    def __call__(self, context: Context, payload: object) -> object:
+        deadline = time.monotonic() + (app.job_handlers[context.handler].timeout_s or math.inf)
+        result = self._load(context, payload)
+        task_started.send_robust(self.sender, task_result=result)
+        first = [TaskContext(task_result=result)] if result.task.takes_context else []
+        try:
+            value = result.task.func(*first, *result.args, **result.kwargs)
+        except NoOp:
+            self._succeeded(result, None, deadline)
+            raise
+        if inspect.isawaitable(value):
+            return self._finish_async(result, value, deadline)
+        self._succeeded(result, value, deadline)
+        return value
+
+    async def _finish_async(self, result: TaskResult, pending: Awaitable[object], deadline: float) -> object:
+        try:
+            value = await pending
+        except NoOp:
+            await sync_to_async(self._succeeded)(result, None, deadline)
+            raise
+        except Exception:
+            drop_broken_connections()
+            raise
+        await sync_to_async(self._succeeded)(result, value, deadline)
+        return value
+
+    def _load(self, context: Context, payload: object) -> TaskResult:
+        try:
+            call = Call.parse(payload)
+            task = call.resolve(self.alias)
+            history = app.ledger.peek_sync(lambda tx: read_history(tx, context.delivery_id))
+        except (LedgerError, PayloadInvalid, UnknownHandler) as exc:
+            if isinstance(exc, LedgerError) or (isinstance(exc, UnknownHandler) and context.fence <= _LOOKUPS):
+                _log.warning("%s: postponed by %s: %s", context.delivery_id, _LOOKUP_INTERVAL, exc.message)
+                raise Snooze(_LOOKUP_INTERVAL) from None
+            raise InvalidArguments(Category.PAYLOAD_INVALID, exc.message) from None
+        return task_result(task, call, context.delivery_id, history)
+
+    def _succeeded(self, result: TaskResult, value: object, deadline: float) -> None:
+        """Send ``task_finished``, unless the worker will record the attempt as failed."""
+        if time.monotonic() >= deadline or instead_of_result(value) is not None:
+            return
+        try:
+            value = plain(value)
+        except Exception:  # the task has succeeded regardless
+            value = unavailable("it is not JSON-serializable")
+        finished = replace(result, status=TaskResultStatus.SUCCESSFUL, finished_at=timezone.now())
+        task_finished.send_robust(self.sender, task_result=with_value(finished, value))

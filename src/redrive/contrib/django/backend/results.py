@@ -1,0 +1,146 @@
+"""Builds Django's ``TaskResult`` from a delivery's history."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+from django.conf import settings
+from django.tasks import Task, TaskResult, TaskResultStatus
+from django.tasks.base import TaskError
+from django.utils import timezone
+
+from redrive.contrib.django.backend.calls import Call
+from redrive.domain.outcome import Category
+from redrive.errors import JobCancelled, JobFailed, ResultUnavailable
+from redrive.ledger.queries import timeline
+from redrive.ledger.records import AttemptView, DeliveryView
+from redrive.ledger.statements import sql
+from redrive.ledger.tx import Tx
+from redrive.operations.results import read_result
+
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
+_STATUS: Final = {
+    "waiting": TaskResultStatus.READY,
+    "leased": TaskResultStatus.RUNNING,
+    "delivered": TaskResultStatus.SUCCESSFUL,
+    "no_op": TaskResultStatus.SUCCESSFUL,
+    "dead": TaskResultStatus.FAILED,
+    "cancelled": TaskResultStatus.FAILED,
+}
+
+
+class RedriveTaskResult(TaskResult):  # type: ignore[misc]
+    """A result that does not mistake a return value that could not be stored for None."""
+
+    __slots__ = ()
+
+    @property
+    def return_value(self) -> Any:
+        """The task's return value. Raises ``ResultUnavailable`` if it was too large or not JSON-serializable."""
+        if isinstance(value := super().return_value, ResultUnavailable):
+            raise value
+        return value
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """A delivery's state, completed attempts and outcome."""
+
+    view: DeliveryView
+    attempts: list[AttemptView]
+    finished_at: int | None
+    value: object
+
+
+def read_history(tx: Tx, delivery_id: str) -> History:
+    """Read a delivery's history, or raise ``NotFound``."""
+    seq = timeline.find(tx, delivery_id)
+    view = timeline.show(tx, seq)
+    is_first_attempt = view.disposition == "leased" and view.fence == 1
+    attempts = [] if is_first_attempt else [one for one in timeline.attempts(tx, seq) if "snoozed" not in one.flags]
+    status, finished_at, value = _STATUS[view.disposition], None, None
+    if status == TaskResultStatus.SUCCESSFUL:
+        result = read_result(tx, delivery_id)
+        value = result.value if result.omitted is None else unavailable(result.omitted)
+        finished_at = attempts[-1].ended_at if attempts else view.first_queued_at
+    elif status == TaskResultStatus.FAILED:
+        ends = [row[6] for row in tx.rows(sql("dead_letters"), (seq,))]
+        ends += [row[1] for row in tx.rows(sql("transitions"), (seq,)) if row[2] == "cancelled"]
+        finished_at = max([view.first_queued_at, *ends, *(one.ended_at for one in attempts)])
+    return History(view, attempts, finished_at, value)
+
+
+def read_call(tx: Tx, delivery_id: str) -> Call:
+    """Read the call that a job stores."""
+    ((_, body),) = tx.rows(sql("payload"), (timeline.find(tx, delivery_id),))
+    return Call.parse(json.loads(bytes(body)))
+
+
+def unavailable(reason: str) -> ResultUnavailable:
+    """Build the error for a return value that was not stored."""
+    return ResultUnavailable(f"the task succeeded, but its result was not stored: {reason}")
+
+
+def task_result(task: Task, call: Call, delivery_id: str, history: History | None = None) -> TaskResult:
+    """Build a job's result. Without ``history``, the job has just been enqueued."""
+    starts: list[tuple[int, str | None]] = []
+    if history:
+        starts = [(attempt.started_at, attempt.worker) for attempt in history.attempts]
+        if history.view.disposition == "leased" and history.view.started_at is not None:
+            starts.append((history.view.started_at, history.view.worker))
+    result = RedriveTaskResult(
+        task=task,
+        id=delivery_id,
+        status=_STATUS[history.view.disposition] if history else TaskResultStatus.READY,
+        enqueued_at=_datetime(history.view.first_queued_at) if history else timezone.now(),
+        started_at=_datetime(starts[0][0]) if starts else None,
+        last_attempted_at=_datetime(starts[-1][0]) if starts else None,
+        finished_at=_datetime(history.finished_at) if history and history.finished_at else None,
+        args=call.args,
+        kwargs=call.kwargs,
+        backend=task.backend,
+        errors=_errors(history) if history else [],
+        worker_ids=[worker or "" for _, worker in starts],
+    )
+    return with_value(result, history.value if history else None)
+
+
+def with_value(result: TaskResult, value: object) -> TaskResult:
+    """Set a result's return value, as Django's own backends do."""
+    object.__setattr__(result, "_return_value", value)
+    return result
+
+
+def _datetime(us: int) -> datetime:
+    moment = _EPOCH + timedelta(microseconds=us)
+    return moment if settings.USE_TZ else timezone.make_naive(moment, timezone.get_default_timezone())
+
+
+def _errors(history: History) -> list[TaskError]:
+    errors = [_attempt_error(one) for one in history.attempts if one.outcome not in ("delivered", "no_op")]
+    if history.view.disposition == "cancelled":
+        errors.append(_error(_path(JobCancelled), "the job was cancelled"))
+    elif history.view.disposition == "dead" and not errors:
+        errors.append(_error(_path(JobFailed), "the job was dead-lettered before it ran"))
+    return errors
+
+
+def _attempt_error(attempt: AttemptView) -> TaskError:
+    if attempt.error is None:
+        kind = TimeoutError if attempt.category == Category.HANDLER_TIMEOUT else JobFailed
+        return _error(_path(kind), attempt.message or attempt.category, attempt.location)
+    path = attempt.error if "." in attempt.error else f"builtins.{attempt.error}"
+    return _error(path, attempt.message, attempt.location)
+
+
+def _path(kind: type[BaseException]) -> str:
+    return f"{kind.__module__}.{kind.__qualname__}"
+
+
+def _error(path: str, message: str | None, location: str | None = None) -> TaskError:
+    where = f"Traceback (innermost application frame):\n  {location}\n" if location else ""
+    summary = path.removeprefix("builtins.") + (f": {message}" if message else "")
+    return TaskError(exception_class_path=path, traceback=f"{where}{summary}\n")

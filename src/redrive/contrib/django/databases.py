@@ -1,0 +1,70 @@
+"""Ledger URLs for Django's databases."""
+
+from __future__ import annotations
+
+import os
+import re
+import secrets
+import sys
+import tempfile
+from collections.abc import Mapping
+from multiprocessing.util import Finalize
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, unquote, urlencode, urlsplit
+
+from redrive.errors import ConfigError
+
+
+def ledger_url(connection: Any, parameters: Mapping[str, str]) -> str | None:
+    """Return the URL of a ledger in a connection's database, or None if the database is in memory."""
+    if connection.vendor == "postgresql":
+        return _postgres_url(connection, parameters)
+    if connection.vendor != "sqlite":
+        raise ConfigError(
+            f"DATABASES[{connection.alias!r}] cannot hold the ledger, because it is not SQLite or PostgreSQL",
+            hint="add such a database to DATABASES, and set REDRIVE['DATABASE'] to its alias",
+        )
+    if connection.is_in_memory_db():
+        return None
+    name = str(connection.settings_dict["NAME"])
+    return sqlite_url(Path(unquote(urlsplit(name).path) if name.startswith("file:") else name))
+
+
+def sqlite_url(path: Path) -> str:
+    """Return the URL of a ledger in a SQLite file."""
+    return f"sqlite:///{quote(str(path.absolute()))}"
+
+
+def _postgres_url(connection: Any, parameters: Mapping[str, str]) -> str:
+    query = {
+        name: str(value)
+        for name, value in connection.get_connection_params().items()
+        if isinstance(value, str | int | os.PathLike) and name != "prepare_threshold"  # the rest is not for libpq
+    }
+    if role := connection.settings_dict["OPTIONS"].get("assume_role"):
+        query["options"] = query.get("options", "") + " -c role=" + re.sub(r"[\\\s]", r"\\\g<0>", role)
+    query.update(parameters)
+    if not (database := query.pop("dbname", None)):
+        raise ConfigError(f"DATABASES[{connection.alias!r}] has no NAME", hint="set NAME, also if you use a service")
+    host = ""
+    if re.fullmatch(r"[\w.-]+", query.get("host", "")):  # sockets, IPv6 addresses and lists stay in the query
+        host = ":".join(query.pop(name) for name in ("host", "port") if name in query)
+    return f"postgresql://{host}/{quote(database, safe='')}?{urlencode(query, quote_via=quote)}"
+
+
+def is_testing() -> bool:
+    """Return whether a test runner has called Django's ``setup_test_environment``."""
+    return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
+
+
+def temporary_database() -> Path:
+    """Return an unused path for a SQLite file, which is deleted when this process exits."""
+    path = Path(tempfile.gettempdir(), f"redrive-{secrets.token_hex(8)}.sqlite3")
+    Finalize(None, _delete, (path,), exitpriority=0)  # unlike atexit, also runs in parallel test processes
+    return path
+
+
+def _delete(path: Path) -> None:
+    for file in path.parent.glob(f"{path.stem}*"):  # includes write-ahead logs and clones
+        file.unlink(missing_ok=True)

@@ -1,0 +1,46 @@
+"""Imports the modules that define tasks. Module names come from the settings, never from the ledger."""
+
+from __future__ import annotations
+
+import logging
+import pkgutil
+from functools import cache
+from importlib import import_module
+from pathlib import Path
+
+import django
+from django.apps import apps
+from django.conf import settings
+from django.utils.module_loading import module_has_submodule
+
+from redrive.contrib.django.application import app
+
+_log = logging.getLogger("redrive.django")
+
+
+@cache
+def discover_tasks() -> None:
+    """Import each installed app's ``tasks``, ``REDRIVE["TASK_MODULES"]`` and the URLconf, and load task backends."""
+    for config in apps.get_app_configs():
+        if module_has_submodule(config.module, "tasks"):
+            try:
+                _import_tree(f"{config.name}.tasks")
+            except ModuleNotFoundError as exc:
+                # Third-party apps often ship tasks for an optional dependency, such as Celery.
+                if {"site-packages", "dist-packages"}.isdisjoint(Path(config.path).parts):
+                    raise
+                _log.warning("skipping %s.tasks, which needs the module %s", config.name, exc.name)
+    for name in app.config.task_modules:
+        _import_tree(name)
+    if isinstance(urls := getattr(settings, "ROOT_URLCONF", None), str):
+        import_module(urls)
+    if django.VERSION >= (6, 0):
+        from django.tasks import task_backends
+
+        task_backends.all()
+
+
+def _import_tree(name: str) -> None:
+    for module in pkgutil.iter_modules(getattr(import_module(name), "__path__", ())):
+        if module.name not in ("__main__", "conftest", "tests") and not module.name.startswith("test_"):
+            _import_tree(f"{name}.{module.name}")

@@ -1,0 +1,56 @@
+"""``manage.py redrive``: the ``redrive`` command for the project's ledger and tasks."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import os
+import sys
+from collections.abc import Sequence
+from typing import Any
+
+from django.core.management import BaseCommand, CommandError
+
+from redrive.cli.main import MODULES, application, first_word
+from redrive.contrib.django.application import WORKER_APP, app
+
+
+class Command(BaseCommand):  # type: ignore[misc]
+    """Passes its arguments to the ``redrive`` command."""
+
+    help = "Runs a redrive command, such as worker or status. To list the commands, run: manage.py redrive --help"
+    requires_system_checks = ()
+
+    def add_arguments(self, parser: argparse.ArgumentParser) -> None:
+        parser.add_argument("args", nargs=argparse.REMAINDER, metavar="command")
+
+    def run_from_argv(self, argv: Sequence[str]) -> None:
+        """Bypass Django's parser, whose ``-v``, ``--help`` and ``--version`` conflict with redrive's."""
+        applied = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+        applied.add_argument("--settings")
+        applied.add_argument("--pythonpath")
+        _run(applied.parse_known_args(argv[2:])[1])
+
+    def handle(self, *args: str, **options: Any) -> None:
+        """Run a command for ``call_command``, raising ``CommandError`` instead of exiting."""
+        attribution = app.path, app.producer
+        try:
+            with (
+                contextlib.redirect_stdout(options.get("stdout") or sys.stdout),
+                contextlib.redirect_stderr(options.get("stderr") or sys.stderr),
+            ):
+                _run(args)
+        except SystemExit as exc:
+            if exc.code:
+                raise CommandError(f"redrive exited with status {exc.code}", returncode=exc.code) from None
+        finally:
+            app.path, app.producer = attribution
+
+
+def _run(arguments: Sequence[str]) -> None:
+    name = first_word(arguments)
+    if name in ("worker", "up"):
+        # Child processes do not run manage.py, so they need its import path.
+        os.environ["PYTHONPATH"] = os.pathsep.join(map(os.path.abspath, sys.path))
+    command = application(name if name in MODULES else None)
+    command(["--app", WORKER_APP, *(arguments or ["--help"])], prog_name="manage.py redrive")

@@ -1,0 +1,44 @@
+"""Keeps the ledger in step with the database that Django's test runner creates, clones, flushes and destroys."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from redrive.contrib.django.application import app
+from redrive.contrib.django.databases import temporary_database
+from redrive.ledger import opening
+
+
+def default_to_file() -> None:
+    """Put an unnamed SQLite test database in a file, because a ledger cannot be in memory."""
+    test = app.connection.settings_dict["TEST"]
+    if app.connection.vendor == "sqlite" and not test["NAME"]:
+        test["NAME"] = str(temporary_database())
+
+
+def disconnect_when_needed() -> None:
+    """Close connections before the test database is cloned or destroyed. Django has no signal for either.
+
+    PostgreSQL refuses both while connections are open, and a copy of an open SQLite file lacks the latest commits.
+    """
+    creation = app.connection.creation
+    for name in {"clone_test_db", "destroy_test_db"} - vars(creation).keys():
+        setattr(creation, name, partial(_disconnected, getattr(creation, name)))
+
+
+def _disconnected(method: Callable[..., object], *args: Any, **kwargs: Any) -> object:
+    app.close()
+    app.connection.close()
+    return method(*args, **kwargs)
+
+
+def empty_after_flush(using: str, plan: object = None, **_: object) -> None:
+    """Empty a test ledger that was used when ``TransactionTestCase`` flushes its database."""
+    is_flush = using == app.config.database and plan is None
+    if is_flush and app.has_test_database and app.was_used and not (app.is_sandboxed or app.current_transaction()):
+        app.close()
+        opening.drop(app.url)
+        app.init()
+        app.was_used = False

@@ -1,0 +1,45 @@
+"""A sandbox for Django's tests."""
+
+from __future__ import annotations
+
+from typing import Self
+
+from asgiref.sync import SyncToAsync
+from django.db import connections
+
+from redrive.contrib.django.application import app
+from redrive.contrib.django.discovery import discover_tasks
+from redrive.errors import ConfigError
+from redrive.ledger import opening
+from redrive.testing.clock import Clock
+from redrive.testing.sandbox import Sandbox
+
+
+class DjangoSandbox(Sandbox):
+    """A :class:`~redrive.testing.Sandbox` in the test database, so that jobs commit and roll back with your models.
+
+    Args:
+        clock: The clock to use. Defaults to a new ``Clock`` set to the current time.
+    """
+
+    def __init__(self, *, clock: Clock | None = None) -> None:
+        super().__init__(app, clock=clock)
+
+    def __enter__(self) -> Self:
+        if not app.has_test_database or app.connection.in_atomic_block:
+            raise ConfigError(
+                "DjangoSandbox needs a test database without an open transaction",
+                hint="use TransactionTestCase, or pytest.mark.django_db(transaction=True)",
+            )
+        discover_tasks()
+        self._given = app.url
+        if not opening.is_postgres(app.url):  # a SQLite file holds only one ledger
+            app.close()
+            opening.drop(app.url)
+        return super().__enter__()
+
+    def __exit__(self, *exc: object) -> None:
+        # Async tasks query in this thread, whose connections would keep the test database from being destroyed.
+        SyncToAsync.single_thread_executor.submit(connections.close_all).result()
+        super().__exit__(*exc)
+        app.init()

@@ -1,0 +1,8 @@
+"""The console's URLs: ``path("redrive/", include("redrive.contrib.django.urls"))``."""
+
+from django.urls import path
+
+from redrive.contrib.django.views import console
+
+app_name = "redrive"
+urlpatterns = [path("", console, name="console"), path("<path:path>", console, name="console")]

@@ -1,0 +1,63 @@
+"""The console as a Django view, behind Django's login."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import TYPE_CHECKING
+
+from django.conf import global_settings, settings
+from django.contrib.auth.views import redirect_to_login
+from django.core.exceptions import ImproperlyConfigured, PermissionDenied
+from django.db import transaction
+from django.http import HttpRequest, HttpResponseBase
+from django.urls import NoReverseMatch, is_valid_path, reverse
+from django.utils.module_loading import import_string
+from django.views.decorators.csrf import csrf_exempt
+
+from redrive.contrib.django.application import app
+from redrive.contrib.django.asgi_adapter import call_asgi
+from redrive.contrib.django.conf import read_config
+from redrive.contrib.django.discovery import discover_tasks
+from redrive.domain.actor import Actor, Role
+
+if TYPE_CHECKING:
+    from redrive.console import Console
+
+
+def actor_from_permissions(request: HttpRequest) -> Actor | None:
+    """Return the user with the highest role that they have a ``redrive.ROLE`` permission for, or None."""
+    roles = [role for role in Role if request.user.has_perm(f"redrive.{role.label}")]
+    return Actor(str(request.user.get_username()), max(roles), "console") if roles else None
+
+
+def _serve(request: HttpRequest, path: str = "") -> HttpResponseBase:
+    if not request.user.is_authenticated:
+        return redirect_to_login(request.get_full_path(), _login_url())
+    actor = import_string(read_config().console_actor)(request)
+    if not isinstance(actor, Actor):
+        raise PermissionDenied("The redrive console requires a permission such as redrive.viewer.")
+    return call_asgi(_console(), request, request.path.removesuffix(path).rstrip("/"), user=actor)
+
+
+# The console checks the origin of each POST itself. On SQLite, ATOMIC_REQUESTS would lock out its writes.
+console = transaction.non_atomic_requests(app.config.database)(csrf_exempt(_serve))
+
+
+def _login_url() -> str | None:
+    """Return the admin's login page if the project has no other. None selects ``LOGIN_URL``."""
+    if settings.LOGIN_URL != global_settings.LOGIN_URL or is_valid_path(settings.LOGIN_URL):
+        return None
+    try:
+        return str(reverse("admin:login"))
+    except NoReverseMatch:
+        return None
+
+
+@cache
+def _console() -> Console:
+    try:
+        from redrive.console import Console
+    except ImportError as exc:
+        raise ImproperlyConfigured("The redrive console is not installed: pip install 'redrive[console]'") from exc
+    discover_tasks()
+    return Console(app, resolve_actor=lambda request: request.user)

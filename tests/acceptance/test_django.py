@@ -1,0 +1,169 @@
+"""``redrive.contrib.django`` in a real project. The suites in tests/django_project run under Django's test runner."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+from psycopg.conninfo import conninfo_to_dict
+from tests.acceptance.cli_rig import environment
+from tests.acceptance.pages import ROOT, examples
+
+from redrive.ledger.postgres.connect import PostgresUrl
+
+GROUPS = "from django.contrib.auth.models import Group; print(*sorted(group.name for group in Group.objects.all()))"
+
+
+@dataclass
+class Project:
+    folder: Path
+    python: str = sys.executable
+    database: dict[str, object] = field(default_factory=dict)
+    settings: dict[str, object] = field(default_factory=dict)
+
+    def manage(self, *arguments: str, status: int = 0) -> str:
+        """Run manage.py from another directory, and return its output."""
+        (elsewhere := self.folder / "tmp").mkdir(exist_ok=True)
+        variables = {"SHOP_DATABASE": json.dumps(self.database), "SHOP_REDRIVE": json.dumps(self.settings)}
+        done = subprocess.run(
+            [self.python, str(self.folder / "manage.py"), *arguments],
+            cwd=elsewhere,
+            env=environment(TMPDIR=str(elsewhere), **variables),
+            capture_output=True,
+            text=True,
+            timeout=300,
+            check=False,
+        )
+        assert done.returncode == status, done.stdout + done.stderr
+        assert not list(elsewhere.iterdir()), "temporary files were left behind"
+        return done.stdout + done.stderr
+
+    def shell(self, code: str) -> str:
+        return self.manage("shell", "-v0", "-c", code).strip()
+
+    def test(self, *arguments: str) -> None:
+        assert re.search(r"Ran [1-9]\d* tests? .*\n\nOK\n", self.manage("test", "--noinput", *arguments))
+
+
+@pytest.fixture(scope="module")
+def django6() -> str:
+    """An interpreter with Django 6. On Python 3.11, this is the environment of tools/other_versions.py."""
+    if sys.version_info >= (3, 12):
+        return sys.executable
+    with pytest.MonkeyPatch.context() as patch:
+        patch.syspath_prepend(ROOT / "tools")
+        from environment import ensure, venv_python
+        from pythons import SUPPORTED, present
+    installed = present()
+    newer = [version for version in SUPPORTED if version in installed and version != "3.11"]
+    assert newer, "the tests of the django.tasks backend need Django 6: install Python 3.12 or later"
+    ensure(installed[newer[-1]], venv := ROOT / f".venv-{newer[-1]}")
+    return str(venv_python(venv))
+
+
+@pytest.fixture
+def on_sqlite(tmp_path: Path) -> Project:
+    return Project(shutil.copytree(ROOT / "tests/django_project", tmp_path / "project"))
+
+
+@pytest.fixture
+def project(on_sqlite: Project, url: str) -> Project:
+    if url.startswith("postgres"):
+        parts = conninfo_to_dict(url)
+        on_sqlite.database = {"ENGINE": "django.db.backends.postgresql", "NAME": parts.pop("dbname"), "OPTIONS": parts}
+    return on_sqlite
+
+
+@pytest.mark.promise("django-transactions", "django-console")
+@pytest.mark.full_except("postgres")
+def test_transactions_and_the_console(project: Project) -> None:
+    project.test("suites.ledger", "suites.console")
+
+
+@pytest.mark.promise("django-tasks")
+@pytest.mark.full_except("sqlite")
+def test_all_suites_on_django_6(project: Project, django6: str) -> None:
+    project.python = django6
+    project.test("suites.ledger", "suites.console", "suites.backend")
+
+
+@pytest.mark.full
+def test_parallel_tests_have_their_own_ledgers(project: Project) -> None:
+    project.test("suites.ledger", "--parallel", "2")
+
+
+@pytest.mark.full
+def test_neither_tests_nor_flush_change_the_real_ledger(on_sqlite: Project) -> None:
+    on_sqlite.manage("migrate")
+    on_sqlite.shell(
+        "from shop.tasks.groups import create_group; from django.core.management import call_command;"
+        "create_group.enqueue('real'); call_command('flush', interactive=False)"
+    )
+    on_sqlite.test("suites.ledger.WithoutDatabase")
+    on_sqlite.database = {"TEST": {"NAME": ":memory:"}}
+    on_sqlite.test("suites.ledger.Committed.test_again")
+    on_sqlite.manage("redrive", "worker", "--burst")
+    assert on_sqlite.shell(GROUPS) == "real"
+
+
+@pytest.mark.full
+def test_worker_processes_discover_tasks_and_select_queues(project: Project, django6: str) -> None:
+    project.python = django6
+    project.settings = {"TASK_MODULES": ["shop.background"], "ENVIRONMENT": "staging"}
+    project.manage("migrate")
+    project.shell(
+        "from shop.background import create_group; from shop.tasks.groups import create_group_in_child;"
+        "create_group.enqueue('email'); create_group_in_child.enqueue('typed');"
+        "create_group.using(backend='isolated', queue_name='default').enqueue('isolated')"
+    )
+    project.manage("redrive", "worker", "--burst", "--handler", "django.emails", "--settings", "shop.settings")
+    assert project.shell(GROUPS) == "email"
+    assert "staging" in project.manage("redrive", "worker", "--burst", "--processes", "2")
+    assert project.shell(GROUPS) == "email isolated typed"
+
+
+@pytest.mark.parametrize("host", ["db.test", "/run/postgresql", "::1"], ids=["name", "socket", "ipv6"])
+@pytest.mark.full_except("socket")
+def test_connection_settings_reach_libpq_unchanged(on_sqlite: Project, host: str) -> None:
+    given = {"NAME": "a/b c", "USER": "shop@eu", "PASSWORD": "p@ss/#?%+ &=", "HOST": host, "PORT": "6432"}
+    options = {"sslmode": "require", "assume_role": "shop owner", "isolation_level": 2, "prepare_threshold": 5}
+    on_sqlite.database = {"ENGINE": "django.db.backends.postgresql", **given, "OPTIONS": options}
+    on_sqlite.settings = {"LEDGER_PARAMETERS": {"schema": "jobs"}}
+    url = PostgresUrl.parse(on_sqlite.shell("from redrive.contrib.django import app; print(app.url)"))
+    parts = conninfo_to_dict(url.conninfo)
+    assert [parts[name] for name in ("dbname", "user", "password", "host", "port")] == list(given.values())
+    assert (parts["sslmode"], parts["options"].strip(), url.schema) == ("require", r"-c role=shop\ owner", "jobs")
+    assert "password" not in url.where
+
+
+@pytest.mark.full
+def test_configuration_errors_name_the_setting(on_sqlite: Project) -> None:
+    on_sqlite.database = {"OPTIONS": {}}
+    assert "redrive.W001" in on_sqlite.manage("check")
+    on_sqlite.database = {"ENGINE": "django.db.backends.dummy"}
+    on_sqlite.manage("check")
+    assert "REDRIVE['DATABASE']" in on_sqlite.manage("redrive", "status", status=2)
+    for key, value in {"DATABSE": "x", "DATABASE": "x", "TASK_MODULES": "x", "OPTIONS": {"x": 1}}.items():
+        on_sqlite.settings = {key: value}
+        assert key in on_sqlite.manage("check", status=1).splitlines()[-1]
+
+
+def test_the_guide(tmp_path: Path, django6: str) -> None:
+    shutil.copytree(ROOT / "examples/django", tmp_path, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.db*"))
+    (tmp_path / "shop/tasks.py").unlink()
+    for code in examples("django"):  # each starts with a comment that names its file
+        with (tmp_path / code.split()[1]).open("w" if "tests.py" in code else "a") as file:
+            file.write(code)
+    settings = tmp_path / "shop/settings.py"
+    settings.write_text(settings.read_text().replace('"redrive.contrib.django",', "", 1))
+    project = Project(tmp_path, django6)
+    project.test("shop")
+    project.manage("migrate")
+    project.shell("from shop.customers import sign_up; sign_up('customer@example.org')")
+    assert "mail to customer@example.org" in project.manage("redrive", "worker", "--burst")

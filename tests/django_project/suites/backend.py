@@ -1,0 +1,120 @@
+"""The backend for django.tasks."""
+
+import sys
+from dataclasses import replace
+from datetime import timedelta
+
+from asgiref.sync import async_to_sync
+from django.core.exceptions import ImproperlyConfigured
+from django.db import transaction
+from django.tasks import default_task_backend, signals
+from django.tasks.exceptions import TaskResultDoesNotExist, TaskResultMismatch
+from django.test import TestCase, TransactionTestCase
+from django.utils import timezone
+from shop import background
+from shop.background import calls, create_group, echo, flaky, hang, unserializable, urgent
+from shop.tasks import groups
+
+from redrive import UNIQUE
+from redrive.contrib.django import app
+from redrive.contrib.django.backend import RedriveBackend
+from redrive.contrib.django.backend.calls import DECLARED
+from redrive.contrib.django.testing import DjangoSandbox
+from redrive.errors import JobCancelled, ResultUnavailable
+
+
+class Enqueue(TestCase):
+    def test_a_result_is_visible_in_its_transaction_until_rollback(self):
+        with transaction.atomic():
+            task = echo.using(priority=7, queue_name="emails", run_after=timezone.now() + timedelta(days=9))
+            result = echo.get_result(task.enqueue(value=(1, {2: b"x"})).id)
+            assert (result.status, result.task, result.kwargs) == ("READY", task, {"value": [1, {"2": "x"}]})
+            transaction.set_rollback(True)
+        self.assertRaises(TaskResultDoesNotExist, result.refresh)
+
+    def test_other_ids_are_not_results(self):
+        foreign = [groups.create_group.enqueue("x").delivery_id, echo.using(backend="retrying").enqueue().id]
+        for result_id in ["", "\0", 7, "dlv_" + "0" * 26, *foreign]:
+            self.assertRaises(TaskResultDoesNotExist, default_task_backend.get_result, result_id)
+        self.assertRaises(TaskResultMismatch, urgent.get_result, echo.enqueue().id)
+
+    def test_arguments_must_be_json(self):
+        self.assertRaises(TypeError, echo.enqueue, timezone.now())
+
+    def test_naive_times(self):
+        with self.settings(USE_TZ=False):
+            before = timezone.now() - timedelta(minutes=1)
+            result = echo.get_result(echo.using(run_after=before).enqueue().id)
+            assert before < result.enqueued_at < before + timedelta(minutes=10)
+
+    def test_invalid_settings_name_the_backend(self):
+        for params in [{"QUEUES": ["a b"]}, *({"OPTIONS": {name: "x"}} for name in ("retries", "policy", "timeout"))]:
+            self.assertRaisesMessage(ImproperlyConfigured, "TASKS['other']", RedriveBackend, "other", params)
+
+
+class Run(TransactionTestCase):
+    def setUp(self):
+        calls.clear()
+        self.box = self.enterContext(DjangoSandbox())
+        self.signals = {}
+        for signal in (signals.task_enqueued, signals.task_started, signals.task_finished):
+            signal.connect(self.receive, sender=RedriveBackend)
+            self.addCleanup(signal.disconnect, self.receive, sender=RedriveBackend)
+
+    def receive(self, task_result, **_):
+        self.signals.setdefault(task_result.id, []).append(task_result.status)
+        raise RuntimeError("a broken receiver must not change the outcome")
+
+    def drain(self, *results):
+        self.box.drain(may_die=True)
+        for result in results:
+            result.refresh()
+        return results
+
+    def test_success(self):
+        moved = background.declared_elsewhere.using(backend="default").enqueue()
+        del DECLARED[moved.task.module_path]  # a worker never sees the call to using()
+        results = self.drain(flaky.enqueue(0), async_to_sync(create_group.aenqueue)("a"), moved, unserializable.enqueue())
+        assert [one.return_value for one in results[:3]] == [[1, results[0].id, "RUNNING"], "a", "ran"]
+        self.assertRaises(ResultUnavailable, lambda: results[3].return_value)
+        for result in results:
+            assert (result.status, result.attempts, result.errors) == ("SUCCESSFUL", 1, [])
+            assert result.enqueued_at <= result.started_at <= result.finished_at
+            assert self.signals[result.id] == ["READY", "RUNNING", "SUCCESSFUL"]
+
+    def test_failures_and_retries(self):
+        cancelled, retrying = echo.enqueue(), flaky.using(backend="retrying", queue_name="any name")
+        app.operations.cancel(cancelled.id, reason="not needed")
+        retried, *failed = self.drain(retrying.enqueue(2), flaky.enqueue(1), retrying.enqueue(3), hang.enqueue(), cancelled)
+        assert (retried.return_value[0], retried.attempts, len(retried.errors)) == (3, 3, 2)
+        assert retried.started_at < retried.last_attempted_at
+        assert all(one.status == "FAILED" and one.finished_at for one in failed)
+        classes = [[error.exception_class for error in one.errors] for one in failed]
+        assert classes == [[KeyError], [KeyError] * 3, [TimeoutError], [JobCancelled]]
+        assert "shop/background.py" in failed[0].errors[0].traceback
+        assert ["mailbox" in one.errors[0].traceback for one in failed[:2]] == [False, True]
+        for result in failed[:3]:
+            assert self.signals[result.id] == ["READY", *["RUNNING"] * result.attempts, "FAILED"]
+
+    def test_priority_and_deferral(self):
+        app.worker_settings = replace(app.worker_settings, slots=1)
+        later = echo.using(run_after=timezone.now() + timedelta(days=30), priority=100).enqueue("later")
+        for priority in (-1, 0, 1, 50):
+            echo.using(priority=priority).enqueue(priority)
+        urgent.enqueue()
+        self.drain(later)
+        assert calls == [50, "urgent", 1, 0, -1, "later"], calls
+        assert later.started_at >= later.task.run_after
+
+    def test_only_declared_tasks_run(self):
+        names = ["shop.background.undeclared", "shop.background.echo.func", "this.s"]
+        valid = {"task": echo.module_path, "args": ["valid"]}
+        payloads = [None, valid | {"args": "x"}, valid | {"priority": "x"}, *({"task": name} for name in names)]
+        jobs = [app.enqueue("django.default", payload, key=UNIQUE).delivery_id for payload in payloads]
+        app.enqueue("django.default", valid, key=UNIQUE)
+        self.drain()
+        assert {one.delivery: one.category for one in self.box.dead()} == dict.fromkeys(jobs, "payload_invalid")
+        for job in jobs:
+            self.assertRaises(TaskResultDoesNotExist, default_task_backend.get_result, job)
+        assert calls == ["valid"]
+        assert "this" not in sys.modules

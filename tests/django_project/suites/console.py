@@ -1,0 +1,63 @@
+"""The console through Django's WSGI and ASGI handlers."""
+
+from unittest.mock import patch
+
+from asgiref.sync import async_to_sync
+from django.contrib.auth.models import Permission, User
+from django.test import Client, TransactionTestCase
+from shop.tasks.groups import create_group
+
+from redrive.contrib.django import app, asgi_adapter
+from redrive.domain.actor import Actor, Role
+
+
+def tenant_viewer(request):
+    return Actor(request.user.username, Role.VIEWER, "console", tenants=frozenset({"acme"}))
+
+
+def post(client, path, origin="http://testserver"):
+    return client.post(path, "reason=duplicate", "application/x-www-form-urlencoded", headers={"origin": origin})
+
+
+def log_in(name, *roles, **fields):
+    user = User.objects.create(username=name, **fields)
+    user.user_permissions.set(Permission.objects.filter(content_type__app_label="redrive", codename__in=roles))
+    client = Client(enforce_csrf_checks=True)
+    client.force_login(user)
+    return client
+
+
+class Console(TransactionTestCase):
+    def test_access_follows_permissions(self):
+        job = create_group.enqueue("staff").delivery_id
+        page = f"/ops/jobs/deliveries/{job}"
+        staff, viewer = log_in("staff", is_staff=True), log_in("viewer", "viewer")
+        operator, inactive = log_in("operator", "viewer", "operator"), log_in("gone", "admin", is_active=False)
+        assert self.client.get(page).url == f"/accounts/login/?next={page}"
+        assert [one.get(page).status_code for one in (inactive, staff, viewer)] == [302, 403, 200]
+        self.assertContains(operator.get(page), f'action="{page}/cancel"')
+        assert post(viewer, f"{page}/cancel").status_code == 403
+        assert post(operator, f"{page}/cancel", "http://other.test").status_code == 403
+        assert app.operations.result(job).state == "waiting"
+        assert post(operator, f"{page}/cancel").status_code == 303
+        assert app.operations.result(job).state == "cancelled"
+        self.assertContains(viewer.get(page), "by operator")
+        with self.settings(REDRIVE={"CONSOLE_ACTOR": f"{__name__}.tenant_viewer"}):
+            assert [staff.get(path).status_code for path in ("/ops/jobs/deliveries", page)] == [200, 404]
+
+    def test_headers_cookies_and_downloads_pass_through(self):
+        client = log_in("root", is_superuser=True)
+        home = client.get("/ops/jobs/", SCRIPT_NAME="/site")
+        self.assertContains(home, 'href="/site/ops/jobs/static/')
+        assert "default-src 'none'" in home["content-security-policy"]
+        assert [cookie["path"] for cookie in post(client, "/ops/jobs/theme").cookies.values()] == ["/ops/jobs"]
+
+        async def download():
+            self.async_client.cookies = client.cookies
+            return b"".join([chunk async for chunk in await self.async_client.get("/ops/jobs/audit.csv")])
+
+        expected = client.get("/ops/jobs/audit.csv").content
+        assert b"actor" in expected
+        with patch.object(asgi_adapter, "MAX_IN_MEMORY", 8):
+            assert b"".join(client.get("/ops/jobs/audit.csv").streaming_content) == expected
+            assert async_to_sync(download)() == expected

@@ -1,0 +1,65 @@
+"""Transactions and test isolation."""
+
+import io
+import json
+
+from asgiref.sync import async_to_sync
+from django.contrib.auth.models import Group
+from django.core.management import CommandError, call_command
+from django.db import connection, transaction
+from django.test import SimpleTestCase, TestCase, TransactionTestCase
+from shop.tasks.groups import create_group
+
+from redrive.contrib.django import app
+from redrive.contrib.django.testing import DjangoSandbox
+from redrive.errors import ConfigError
+
+
+class RolledBack(TestCase):
+    def test_a_key_is_free_in_each_test(self):
+        assert [create_group.using(key=1).enqueue("staff").created for _ in range(2)] == [True, False]
+
+    test_again = test_a_key_is_free_in_each_test
+
+    def test_the_sandbox_refuses_an_open_transaction(self):
+        with self.assertRaises(ConfigError), DjangoSandbox():
+            pass
+
+    def test_the_migration_matches_the_model(self):
+        call_command("makemigrations", "redrive", check=True, verbosity=0)
+
+
+class Committed(TransactionTestCase):
+    def test_a_key_is_free_in_each_test(self):
+        job = create_group.using(key=2).enqueue("staff")
+        assert job.created
+        call_command("redrive", "delivery", "show", job.delivery_id, "-o", "json", stdout=(out := io.StringIO()))
+        assert json.loads(out.getvalue())["handler"] == create_group.name
+        with self.assertRaises(CommandError):
+            call_command("redrive", "delivery", "show", "nonsense", stderr=io.StringIO())
+
+    test_again = test_a_key_is_free_in_each_test
+
+    def test_writes_follow_transactions_and_savepoints(self):
+        def write(name):
+            create_group.enqueue(name)
+            async_to_sync(create_group.enqueue_async)(f"{name} async")
+            app.publish("group.created", {}, event_id=name)
+
+        with DjangoSandbox() as box:
+            box.inbox()
+            with transaction.atomic():
+                write("kept")
+                with transaction.atomic():
+                    write("undone")
+                    transaction.set_rollback(True)
+                assert (len(box.work()), len(box.work(connection=connection))) == (0, 3)
+            write("autocommit")
+            assert len(box.work()) == 6
+            box.drain()
+        assert {group.name for group in Group.objects.all()} == {"kept", "kept async", "autocommit", "autocommit async"}
+
+
+class WithoutDatabase(SimpleTestCase):
+    def test_enqueue(self):
+        assert create_group.enqueue("from a test").created
