@@ -88,9 +88,15 @@ def test_transactions_and_the_console(project: Project) -> None:
 
 @pytest.mark.promise("django-tasks")
 @pytest.mark.full_except("sqlite")
-def test_all_suites_on_django_6(project: Project, django6: str) -> None:
+def test_the_tasks_backend(project: Project, django6: str) -> None:
     project.python = django6
-    project.test("suites.ledger", "suites.console", "suites.backend")
+    project.test("suites.backend")
+
+
+@pytest.mark.full
+def test_transactions_and_the_console_on_django_6(project: Project, django6: str) -> None:
+    project.python = django6
+    project.test("suites.ledger", "suites.console")
 
 
 @pytest.mark.full
@@ -154,6 +160,7 @@ def test_configuration_errors_name_the_setting(on_sqlite: Project) -> None:
         assert key in on_sqlite.manage("check", status=1).splitlines()[-1]
 
 
+@pytest.mark.full
 def test_the_guide(tmp_path: Path, django6: str) -> None:
     shutil.copytree(ROOT / "examples/django", tmp_path, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.db*"))
     (tmp_path / "shop/tasks.py").unlink()

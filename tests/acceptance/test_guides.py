@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
-import subprocess
-import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import ModuleType
@@ -14,8 +11,7 @@ from unittest.mock import Mock, patch
 import pytest
 from fastapi.testclient import TestClient
 from sqlalchemy import Engine, text
-from tests.acceptance.cli_rig import call, environment
-from tests.acceptance.pages import ROOT, examples
+from tests.acceptance.pages import examples
 
 from redrive import Conflict, Redrive, Unknown
 from redrive.testing import Sandbox
@@ -103,19 +99,3 @@ def test_fastapi_enqueues_one_job_per_customer(load: Load, capsys: pytest.Captur
             assert client.post("/customers", json={"email": "ada@example.org"}).status_code == 201
     page.jobs.run(burst=True)
     assert capsys.readouterr().out == "mail to ada@example.org\n"
-
-
-def test_a_django_worker_runs_a_committed_job(tmp_path: Path) -> None:
-    shutil.copytree(ROOT / "examples/django", tmp_path, dirs_exist_ok=True, ignore=shutil.ignore_patterns("*.db*"))
-    for name, code in zip(("jobs", "customers", "worker"), examples("django"), strict=True):
-        (tmp_path / "shop" / f"{name}.py").write_text(code)
-
-    def manage(*arguments: str) -> None:
-        subprocess.run(
-            [sys.executable, "manage.py", *arguments], cwd=tmp_path, env=environment(), check=True, timeout=60
-        )
-
-    manage("migrate")
-    call("init", "--app", "shop.worker:jobs", cwd=tmp_path)
-    manage("shell", "-c", "from shop.customers import sign_up; sign_up('ada@example.org')")
-    assert "mail to ada@example.org" in call("worker", "--app", "shop.worker:jobs", "--burst", cwd=tmp_path).out

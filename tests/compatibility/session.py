@@ -31,7 +31,7 @@ import typer.main
 
 import redrive
 
-SKIPPED = ("redrive.cli.solo", "redrive.testing", "redrive.receiver")
+SKIPPED = ("redrive.cli.solo", "redrive.contrib", "redrive.testing", "redrive.receiver")
 """They do something when they are imported, or need what a user may not have."""
 
 
@@ -67,7 +67,7 @@ def play(lines: list[str]) -> list[dict[str, Any]]:
 
 def warm_up() -> None:
     """Once in this process what every command would do again: import modules, read SQL, build the tree of commands."""
-    for module in pkgutil.walk_packages(redrive.__path__, "redrive."):
+    for module in pkgutil.walk_packages(redrive.__path__, "redrive.", onerror=lambda name: None):
         if not module.name.startswith(SKIPPED) and not module.name.endswith(".__main__"):
             importlib.import_module(module.name)
     typer.main.get_command = functools.cache(typer.main.get_command)

@@ -23,4 +23,8 @@ def sign_up(request: HttpRequest) -> JsonResponse:
     return JsonResponse({"id": customer.pk}, status=201)
 
 
-urlpatterns = [path("customers", sign_up), path("admin/", admin.site.urls), path("redrive/", include("redrive.contrib.django.urls")),]
+urlpatterns = [
+    path("customers", sign_up),
+    path("admin/", admin.site.urls),
+    path("redrive/", include("redrive.contrib.django.urls")),
+]

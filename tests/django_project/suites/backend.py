@@ -1,5 +1,7 @@
 """The backend for django.tasks."""
 
+# ruff: noqa: PT027 - these tests run without pytest
+
 import sys
 from dataclasses import replace
 from datetime import timedelta
@@ -74,7 +76,9 @@ class Run(TransactionTestCase):
     def test_success(self):
         moved = background.declared_elsewhere.using(backend="default").enqueue()
         del DECLARED[moved.task.module_path]  # a worker never sees the call to using()
-        results = self.drain(flaky.enqueue(0), async_to_sync(create_group.aenqueue)("a"), moved, unserializable.enqueue())
+        results = self.drain(
+            flaky.enqueue(0), async_to_sync(create_group.aenqueue)("a"), moved, unserializable.enqueue()
+        )
         assert [one.return_value for one in results[:3]] == [[1, results[0].id, "RUNNING"], "a", "ran"]
         self.assertRaises(ResultUnavailable, lambda: results[3].return_value)
         for result in results:
@@ -85,7 +89,9 @@ class Run(TransactionTestCase):
     def test_failures_and_retries(self):
         cancelled, retrying = echo.enqueue(), flaky.using(backend="retrying", queue_name="any name")
         app.operations.cancel(cancelled.id, reason="not needed")
-        retried, *failed = self.drain(retrying.enqueue(2), flaky.enqueue(1), retrying.enqueue(3), hang.enqueue(), cancelled)
+        retried, *failed = self.drain(
+            retrying.enqueue(2), flaky.enqueue(1), retrying.enqueue(3), hang.enqueue(), cancelled
+        )
         assert (retried.return_value[0], retried.attempts, len(retried.errors)) == (3, 3, 2)
         assert retried.started_at < retried.last_attempted_at
         assert all(one.status == "FAILED" and one.finished_at for one in failed)

@@ -1,5 +1,7 @@
 """Transactions and test isolation."""
 
+# ruff: noqa: PT027 - these tests run without pytest
+
 import io
 import json
 

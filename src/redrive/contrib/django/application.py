@@ -18,6 +18,7 @@ from redrive.contrib.django.databases import is_testing, ledger_url, sqlite_url,
 from redrive.errors import ConfigError
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger, Order
+from redrive.producer.rejections import Rejections
 
 T = TypeVar("T")
 WORKER_APP: Final = "redrive.contrib.django.worker:app"
@@ -65,6 +66,8 @@ class DjangoRedrive(Redrive):
 
     @url.setter
     def url(self, url: str) -> None:
+        if url:  # settle the default first, so that it does not replace this URL later
+            self._follow_database()
         self._url, self._place, self._in_use = url, opening.located(url), False
 
     @property
@@ -95,6 +98,7 @@ class DjangoRedrive(Redrive):
             is_off_limits = is_testing() and not self.has_test_database
             shared = None if is_off_limits else ledger_url(self.connection, self.config.ledger_parameters)
             self._followed, self._shared_url = state, shared
+            self.rejections = Rejections()  # or close() would write their counts to the previous ledger
             self.close()
             self.url = shared or sqlite_url(temporary_database())
             if shared is None:

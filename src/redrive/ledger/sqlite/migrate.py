@@ -5,6 +5,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import closing
+from functools import lru_cache
 from pathlib import Path
 from typing import Final
 
@@ -175,12 +176,16 @@ def names(version: int) -> set[str]:
     """Return the lowercase names of all tables, indexes and triggers in a schema version."""
     if version == 0:
         return set()
+    return set(_names_after(tuple(step.text for step in migrations() if step.version <= version)))
+
+
+@lru_cache(maxsize=4)
+def _names_after(scripts: tuple[str, ...]) -> frozenset[str]:
     with closing(sqlite3.connect(":memory:", isolation_level=None)) as conn:
         conn.execute(sql("migration_table"))
-        for step in migrations():
-            if step.version <= version:
-                conn.executescript(step.text)
-        return {name.lower() for _, name in conn.execute(sql("schema_names"))}
+        for text in scripts:
+            conn.executescript(text)
+        return frozenset(name.lower() for _, name in conn.execute(sql("schema_names")))
 
 
 def _refuse_newer(conn: sqlite3.Connection, path: Path, version: int) -> None:
