@@ -47,6 +47,6 @@ def _check_database(**_: object) -> list[Any]:
     mode = app.connection.settings_dict["OPTIONS"].get("transaction_mode") or "DEFERRED"
     if app.connection.vendor != "sqlite" or mode.upper() != "DEFERRED":
         return []
-    message = "SQLite transactions can fail with 'database is locked' while a redrive worker is running."
+    message = "SQLite transactions can fail with 'database is locked' while a worker writes to the ledger."
     hint = f"Add 'OPTIONS': {{'transaction_mode': 'IMMEDIATE'}} to DATABASES[{app.config.database!r}]."
     return [checks.Warning(message, hint=hint, id="redrive.W001")]
