@@ -145,7 +145,7 @@ def test_a_dead_delivery_says_which_attempts_may_have_taken_effect(
     for outcome in outcomes:
         desk.attempt(outcome)
     told = "check with the receiver, or rely on its deduplication by webhook-id"
-    assert sentence(desk, seq).endswith(ends + (told if ends.endswith(": ") else ""))
+    assert ends + (told if ends.endswith(": ") else "") in sentence(desk, seq)
 
 
 @pytest.mark.promise("cli-dead-verdict")

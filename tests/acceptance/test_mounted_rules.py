@@ -85,6 +85,7 @@ def test_the_file_never_weakens_rules_set_in_code_or_for_another_ledger(
 def test_every_rule_can_be_tightened() -> None:
     limit = {"deliveries": 1, "rate": "1/s"}
     table = {"approve_over": 0, "proof_for": ["permanent"], "good_for": "1m", "operator": limit, "approver": limit}
+    table["approve_discard_over"] = 0
     assert table.keys() == {field.name for field in fields(RecoveryRules)}
     strict = RecoveryRules.parse(table)
     assert strict.tightened_by(RecoveryRules()) == RecoveryRules().tightened_by(strict) == strict
