@@ -178,4 +178,4 @@ def test_records_are_frozen_and_start_plain() -> None:
         with pytest.raises(AttributeError):
             setattr(record, name, None)
     assert Published(b"e" * 16, Decided.CREATED).deliveries == ()
-    assert Closing._field_defaults == {"min_delay_us": 0, "delivery_id": b""}
+    assert Closing._field_defaults == {"min_delay_us": 0, "delivery_id": b"", "lease": None}
