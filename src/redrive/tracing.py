@@ -100,11 +100,13 @@ class Tracing:
                 sent = self._begin(one.delivery_id, f"send {name}", attributes, links, begun_ns)
                 caller.add_link(sent.get_span_context())
 
-    def replayed(self, replays: Iterable[tuple[bytes, int, str]]) -> None:
-        """Emit a span for each replayed (delivery ID, generation, handler), linked to its original trace."""
+    def replayed(self, replays: Iterable[tuple[bytes, int] | tuple[bytes, int, str]]) -> None:
+        """Emit a span for each replayed (delivery ID, generation, optional handler), linked to its original trace."""
         from opentelemetry import trace
 
-        for delivery_id, generation, handler in replays:
+        for replay in replays:
+            delivery_id, generation = replay[:2]
+            handler = replay[2] if len(replay) == 3 else ""
             first = trace.Link(trace.get_current_span(self._within(delivery_id)).get_span_context())
             attributes = {**_messaging_attributes("send", delivery_id, handler), "redrive.generation": generation}
             self._begin(replay_id(delivery_id, generation), "replay", attributes, [first])
