@@ -176,7 +176,7 @@ class Outcome:
     error: str | None = None
     """The class of the exception that ended the attempt."""
     location: str | None = None
-    """Where the application raised the exception, such as ``shop/billing.py:42 in charge``."""
+    """The source location of the exception, such as ``shop/billing.py:42 in charge``."""
     message: str | None = None
     """The exception's redacted message, if the handler has opted in."""
     result: EncodedResult | None = None

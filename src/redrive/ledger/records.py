@@ -97,7 +97,7 @@ class DeliveryView(Record):
     last_status: int | None = None
     """HTTP status that caused :attr:`last_category`, if any."""
     last_location: str | None = None
-    """Where the application raised the last exception, such as ``shop/billing.py:42 in charge``."""
+    """The source location of the last exception, such as ``shop/billing.py:42 in charge``."""
     ambiguity: str | None = None
     """Why it is in doubt: ``no_response``, ``error_response``, ``exception``, ``imported`` or ``idempotent``."""
     throttled: int = 0
@@ -173,7 +173,7 @@ class AttemptView(Record):
     error: str | None = None
     """Name of the exception class that ended the attempt, such as ``KeyError`` or ``stripe.CardError``."""
     location: str | None = None
-    """Where the application raised the exception, such as ``shop/billing.py:42 in charge``."""
+    """The source location of the exception, such as ``shop/billing.py:42 in charge``."""
     message: str | None = None
     """The exception's redacted message, if the handler sets ``store_error_message``."""
 
@@ -237,7 +237,7 @@ class DeadLetterView(Record):
     envelope_version: int = 1
     """Version of the delivery's payload format."""
     last_location: str | None = None
-    """Where the application raised the last exception, such as ``shop/billing.py:42 in charge``."""
+    """The source location of the last exception, such as ``shop/billing.py:42 in charge``."""
     ambiguity: str | None = None
     """Why it is in doubt: ``no_response``, ``error_response``, ``exception``, ``imported`` or ``idempotent``."""
     key: str = ""

@@ -59,7 +59,7 @@ class _KeywordFilters:
     error: str | None = None
     """Exception class of the last attempt, such as ``KeyError``, or ``-`` for none."""
     location: str | None = None
-    """Where the last attempt raised: ``FILE``, ``FILE:LINE``, ``FILE:LINE in FUNCTION``, or ``-`` for none."""
+    """The last exception's location: ``FILE``, ``FILE:LINE``, ``FILE:LINE in FUNCTION``, or ``-`` for none."""
     response_lost: bool | None = None
     """Whether the delivery is ambiguous because an attempt's result was lost, as opposed to a reported failure."""
 
