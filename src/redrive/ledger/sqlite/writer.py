@@ -222,8 +222,7 @@ class Writer:
                 tx, changed = self._run_all(conn, jobs)
                 conn.execute("COMMIT" if changed else "ROLLBACK")
                 after += tx.after_commit
-                if changed:
-                    after += [partial(hit, job.point + ".after_commit") for job in jobs if job.error is None]
+                after += [partial(hit, job.point + ".after_commit") for job in changed if job.error is None]
             except BaseException:
                 self._roll_back(conn)
                 raise
@@ -254,21 +253,22 @@ class Writer:
             return False
         return True
 
-    def _run_all(self, conn: sqlite3.Connection, jobs: list[_Job[Any]]) -> tuple[RawTx, bool]:
-        """Run the jobs. Return the transaction and whether it needs a commit."""
+    def _run_all(self, conn: sqlite3.Connection, jobs: list[_Job[Any]]) -> tuple[RawTx, list[_Job[Any]]]:
+        """Run the jobs. Return the transaction and the jobs that need a commit, which excludes empty polls."""
         tx = RawTx(conn)
         now = self._tick(conn)
-        before = conn.total_changes
-        if len(jobs) == 1:
-            jobs[0].result = jobs[0].operation(tx, now)
-        else:
-            for job in jobs:
+        changed = []
+        for job in jobs:
+            before = conn.total_changes
+            if len(jobs) == 1:
+                job.result = job.operation(tx, now)
+            else:
                 self._in_savepoint(conn, tx, job, now)
-        changed = conn.total_changes > before or not _POLLING.issuperset(job.point for job in jobs)
-        if changed:
-            for job in jobs:
-                if job.error is None:
-                    hit(job.point + ".before_commit")
+            if conn.total_changes > before or job.point not in _POLLING:
+                changed.append(job)
+        for job in changed:
+            if job.error is None:
+                hit(job.point + ".before_commit")
         return tx, changed
 
     def _announce(self, point: str) -> None:

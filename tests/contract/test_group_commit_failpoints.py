@@ -1,0 +1,29 @@
+"""Failpoints of operations that share one SQLite commit."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+
+from redrive import Redrive
+from redrive.ledger.sqlite import writer
+
+
+def test_an_empty_poll_reaches_no_failpoint_when_it_shares_a_commit(tmp_path, monkeypatch):
+    reached, started, queued = [], threading.Event(), threading.Event()
+
+    async def commit_together(run):
+        blocker = asyncio.ensure_future(run(lambda tx, now: (started.set(), queued.wait(30)), "reserve"))
+        assert await asyncio.to_thread(started.wait, 30)
+        group = asyncio.gather(run(lambda tx, now: now, "reap"), run(lambda tx, now: now, "close"))
+        await asyncio.sleep(0)  # lets both operations join the queue
+        queued.set()
+        await blocker
+        return await group
+
+    with Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
+        app.init()
+        monkeypatch.setattr(writer, "hit", reached.append)
+        reaped_at, closed_at = asyncio.run(commit_together(app.ledger.writer.run))
+    assert reaped_at == closed_at, "the operations did not share a transaction"
+    assert reached == ["close.before_commit", "close.after_commit"]
