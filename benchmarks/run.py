@@ -45,13 +45,14 @@ class Benchmark:
     peer_quick: int
     slots: int
     bar: str
-    met: Callable[[float, float], bool]
-    """From our median and the ratio."""
+    met: Callable[[float, float], bool | None]
+    """From our median and the ratio. None if the benchmark has no threshold."""
     filled_ours: bool = False
     filled_peer: bool = False
     peer_is_redrive: bool = False
     sink: bool = False
     faster_is_less: bool = False
+    roles: tuple[str, str] = ("ours", "peer")
 
 
 BENCHMARKS = (
@@ -128,6 +129,42 @@ BENCHMARKS = (
         lambda ours, ratio: ours < 2.0,
         faster_is_less=True,
     ),
+    *(
+        Benchmark(
+            f"{database}_sync_{peer}",
+            "sync_tasks.py",
+            f"{peer} on Redis, default settings",
+            "tasks/s",
+            count=10_000,
+            quick=2_000,
+            peer_count=peer_count,
+            peer_quick=1_000,
+            slots=0,
+            bar="ratio >= 1",
+            met=lambda ours, ratio: ratio >= 1,
+            roles=(database, peer),
+        )
+        for database in ("sqlite", "postgres")
+        for peer, peer_count in (("celery", 3_000), ("dramatiq", 10_000))
+    ),
+    *(
+        Benchmark(
+            f"{database}_isolation",
+            "isolation.py",
+            "redrive without the failing destination",
+            "ms, p99",
+            count=100_000,
+            quick=3_000,
+            peer_count=0,
+            peer_quick=0,
+            slots=0,
+            bar="none",
+            met=lambda ours, ratio: None,
+            faster_is_less=True,
+            roles=(database, database),
+        )
+        for database in ("sqlite", "postgres")
+    ),
 )
 
 
@@ -144,7 +181,7 @@ def machine() -> dict[str, str]:
         "system": f"{platform.system()} {platform.release()}",
         "python": f"{platform.python_implementation()} {platform.python_version()}",
         "sqlite": sqlite3.sqlite_version,
-        **{name: version(name) for name in ("uvloop", "httptools", "huey", "aiohttp")},
+        **{name: version(name) for name in ("uvloop", "httptools", "huey", "aiohttp", "celery", "dramatiq")},
     }
 
 
@@ -180,8 +217,8 @@ class Runner:
         ours: list[Figures] = []
         peers: list[Figures] = []
         for number in range(arguments.runs):
-            ours.append(self._run(one, "ours", templates["ours"], {**mine, "check": arguments.check}, count))
-            peers.append(self._run(one, "peer", templates["peer"], other, peer_count))
+            ours.append(self._run(one, one.roles[0], templates["ours"], {**mine, "check": arguments.check}, count))
+            peers.append(self._run(one, one.roles[1], templates["peer"], other, peer_count))
             print(
                 f"  {one.name} {number + 1}/{arguments.runs}: ours {ours[-1]['value']:,.6g}, "
                 f"peer {peers[-1]['value']:,.6g} {one.unit}",
@@ -233,7 +270,7 @@ class Runner:
             "peer_count": peer_count,
             "runs": {"ours": [run["value"] for run in ours], "peer": [run["value"] for run in peers]},
         }
-        for key in ("cpu_us", "p99", "sink_cpu_us", "busy"):
+        for key in ("cpu_us", "p50", "p99", "samples", "sink_cpu_us", "busy"):
             if key in ours[0]:
                 record[key] = median(run[key] for run in ours)
                 record[f"peer_{key}"] = median(run[key] for run in peers)
@@ -251,7 +288,7 @@ def show(results: dict[str, dict[str, object]], about: dict[str, str], runs: int
 
     console = Console(width=None if sys.stdout.isatty() else 150)
     console.print(", ".join(f"{name} {value}" for name, value in about.items()), highlight=False)
-    table = Table(title=f"medians of {runs}, ours and peer in turn; SQLite WAL, synchronous=FULL")
+    table = Table(title=f"medians of {runs}, ours and peer in turn; redrive syncs every commit")
     for name in ("benchmark", "ours", "peer", "unit", "ratio", "bar", "slots", "CPU us ours / peer", "peer is"):
         table.add_column(name, justify="left" if name in ("benchmark", "unit", "bar", "peer is") else "right")
     for name, record in results.items():
@@ -267,7 +304,7 @@ def show(results: dict[str, dict[str, object]], about: dict[str, str], runs: int
             other,
             unit,
             f"{float(str(record['ratio'])):.2f}",
-            f"{record['bar']}: {met}",
+            "-" if record["met"] is None else f"{record['bar']}: {met}",
             str(record["slots"] or "-"),
             f"{float(str(record['cpu_us'])):.1f} / {float(str(record['peer_cpu_us'])):.1f}",
             str(record["peer_name"]),
@@ -297,6 +334,7 @@ def main() -> int:
     on_postgres = [name for name in postgres_suite.NAMES if name in chosen]
     fair = [name for name in fair_suite.NAMES if name in chosen]
     with tempfile.TemporaryDirectory(prefix="bench-", dir=arguments.output.parent) as folder:
+        Path(folder).chmod(0o711)  # under root, PostgreSQL runs as another user
         runner = Runner(arguments, Path(folder))
         try:
             for one in BENCHMARKS:
