@@ -11,7 +11,7 @@ from tests.contract.reads_support import POLICY, START, UNSURE, opened
 from redrive import Conflict, Redrive
 from redrive.domain.outcome import Category, Flag, Outcome, OutcomeKind
 from redrive.ledger.integrity.verify import verify
-from redrive.webhooks import destinations
+from redrive.webhooks import switching
 from redrive.webhooks.settings import DestinationSettings
 
 NOT_THERE = Outcome(OutcomeKind.PERMANENT, Category.HTTP_4XX, status=400, flags=Flag.RULED_OUT)
@@ -34,7 +34,7 @@ def test_a_switch_that_is_switched_back_meanwhile_stops(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, first: str
 ) -> None:
     """The later decision stands for every delivery, whichever of the two is still at its chunks."""
-    monkeypatch.setattr(destinations, "CHUNK", 10)
+    monkeypatch.setattr(switching, "CHUNK", 10)
     with made(tmp_path) as app, Redrive(f"sqlite:///{tmp_path / 'l.db'}") as other:
         app.destinations.add("d", DestinationSettings(url="https://example.com/x", event_types=("*",)))
         for n in range(35):
@@ -65,7 +65,7 @@ def test_a_switch_that_is_switched_back_meanwhile_stops(
 
 
 def test_holding_is_left_to_the_next_worker_by_one_that_ends(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(destinations, "CHUNK", 10)
+    monkeypatch.setattr(switching, "CHUNK", 10)
     with made(tmp_path) as app:
         added = app.destinations.add("d", DestinationSettings(url="https://example.com/x", event_types=("*",)))
         for n in range(35):

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import json
-import logging
 import secrets
 import threading
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 from redrive.domain.actor import Role, permit
 from redrive.domain.identity import to_text
@@ -21,7 +20,7 @@ from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.tx import Tx
-from redrive.webhooks import removal
+from redrive.webhooks import removal, switching
 from redrive.webhooks.differences import described, differences
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.model import Destination as Destination
@@ -29,16 +28,12 @@ from redrive.webhooks.model import load as load
 from redrive.webhooks.removal import Removal
 from redrive.webhooks.schemas import Schemas
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
+from redrive.webhooks.switching import CHUNK as CHUNK
+from redrive.webhooks.switching import ENGINE as ENGINE
+from redrive.webhooks.switching import GONE as GONE
 
 if TYPE_CHECKING:
     from redrive.webhooks.probe import Tried
-
-CHUNK: Final = 1000
-GONE: Final = "410 Gone"
-ENGINE: Final = "redrive"
-"""The actor recorded for automatic changes."""
-_STATES: Final = ("enabled", "disabled")
-_log = logging.getLogger("redrive.webhooks")
 
 
 def _differences(tx: Tx, row: DestinationRow, new: DestinationSettings) -> tuple[str | None, str]:
@@ -292,7 +287,7 @@ class Destinations:
         """
         check_reason(reason)
         destination_id = self._switch(name, tenant, False, actor, reason)
-        return self._hold(destination_id, True, actor, reason, progress)
+        return switching.set_holds(self._ledger, destination_id, True, actor, reason, progress)
 
     def enable(
         self,
@@ -319,7 +314,7 @@ class Destinations:
             NotFound: The destination does not exist.
         """
         destination_id = self._switch(name, tenant, True, actor, reason)
-        return self._hold(destination_id, False, actor, "enabled", progress)
+        return switching.set_holds(self._ledger, destination_id, False, actor, "enabled", progress)
 
     def disable_gone(self, destination_id: str, probe_us: int = switched.FIRST_PROBE_US) -> None:
         """Disable a destination that returned 410 Gone, and hold its pending deliveries. Called by workers."""
@@ -342,30 +337,7 @@ class Destinations:
             still: Called in the transaction to check that the reason still applies.
             stop: When set, the remaining deliveries are left for :meth:`reconcile` to hold.
         """
-
-        def operation(tx: Tx, now: int) -> str | None:
-            row = registry.find(tx, destination_id)
-            if (
-                row is None
-                or (still is not None and not still(tx))
-                or not registry.set_enabled(tx, destination_id, False, now, why)
-            ):
-                return None
-            switched.disabled(tx, now, destination_id, why, probe_us)
-            append_audit(tx, now, ENGINE, "destination.disable", destination_id, why, *_STATES)
-            return row.name
-
-        name = self._ledger.transact_sync(operation, "operator")
-        if name is not None:
-            held = self._hold(destination_id, True, ENGINE, why, None, stop)
-            _log.warning(
-                "destination %s (%s) %s; disabled; %d %s held",
-                destination_id,
-                name,
-                f"returned {why}" if why == GONE else why,
-                held,
-                "delivery" if held == 1 else "deliveries",
-            )
+        switching.disable_automatically(self._ledger, destination_id, why, probe_us, still, stop)
 
     def tried(self, destination_id: str, seq: int, *, delivered: bool) -> int | None:
         """Record the result of probing an automatically disabled destination. Called by workers.
@@ -378,20 +350,7 @@ class Destinations:
         Returns:
             The number of deliveries released, or None if the probe failed or an operator has since intervened.
         """
-
-        def operation(tx: Tx, now: int) -> bool:
-            if not tx.run(sql("destination_tried"), (destination_id, seq)):
-                return False  # this delivery is no longer the probe
-            registry.touch(tx)
-            if not delivered or not registry.set_enabled(tx, destination_id, True, now, None):
-                return False
-            switched.enabled(tx, now, destination_id, f"by {ENGINE}")
-            append_audit(tx, now, ENGINE, "destination.enable", destination_id, None, *_STATES[::-1])
-            return True
-
-        if not self._ledger.transact_sync(operation, "operator"):
-            return None
-        return self._hold(destination_id, False, ENGINE, "enabled", None)
+        return switching.record_probe(self._ledger, destination_id, seq, delivered=delivered)
 
     def reconcile(self, stop: threading.Event | None = None) -> int:
         """Finish any :meth:`enable`, :meth:`disable` or :meth:`remove` call that was interrupted by a crash.
@@ -402,19 +361,7 @@ class Destinations:
         Returns:
             The number of deliveries held, released or cancelled.
         """
-
-        def query(tx: Tx) -> list[tuple[str, bool]]:
-            # Runs without the write lock. Held deliveries are indexed. Finding those that should be held needs a scan
-            # per disabled destination, but there are few of those.
-            rows = registry.listed(tx, None)
-            enabled = {row.destination_id for row in rows if row.enabled}
-            held = sorted(registry.held_destinations(tx) & enabled)
-            disabled = [row.destination_id for row in rows if not row.enabled and not row.removed]
-            return [(one, False) for one in held] + [(one, True) for one in disabled if registry.has_waiting(tx, one)]
-
-        unfinished = self._ledger.read_sync(query)
-        changed = sum(self._hold(one, disabled, ENGINE, "reconcile", None, stop) for one, disabled in unfinished)
-        return changed + removal.finish(self._ledger, ENGINE, stop)
+        return switching.finish(self._ledger, stop) + removal.finish(self._ledger, ENGINE, stop)
 
     def test(self, name: str, *, tenant: str = "default", actor: str = "library", reason: str | None = None) -> Tried:
         """Send one signed ``redrive.test`` event immediately and return the result.
@@ -503,44 +450,7 @@ class Destinations:
             row = self._locked(tx, tenant, name)
             permit(actor, Role.OPERATOR, f"{'enable' if enabled else 'disable'} destinations", row.tenant)
             _check_not_removed(row)
-            if registry.set_enabled(tx, row.destination_id, enabled, now, None if enabled else reason):
-                if enabled:
-                    switched.enabled(tx, now, row.destination_id, f"by {actor}")
-                action, states = ("enable", _STATES[::-1]) if enabled else ("disable", _STATES)
-                append_audit(tx, now, actor, f"destination.{action}", row.destination_id, reason, *states)
-            elif not enabled and switched.taken_over(tx, now, row.destination_id, reason or ""):
-                registry.touch(tx)
-                was = f"disabled automatically: {row.disabled_why}"
-                append_audit(tx, now, actor, "destination.disable", row.destination_id, reason, was, "disabled")
+            switching.set_enabled(tx, now, row, enabled, actor, reason)
             return row.destination_id
 
         return self._ledger.transact_sync(operation, "operator")
-
-    def _hold(
-        self,
-        destination_id: str,
-        hold: bool,
-        actor: str,
-        reason: str,
-        progress: Callable[[int], None] | None,
-        stop: threading.Event | None = None,
-    ) -> int:
-        """Hold or release a destination's deliveries in batches, so that a large backlog does not block other writers.
-
-        Each batch rechecks the destination's state and stops if a concurrent call has reversed it.
-        """
-        total, after = 0, 0
-
-        def chunk(tx: Tx, now: int) -> tuple[int, int]:
-            row = registry.find(tx, destination_id)
-            if row is None or bool(row.enabled) is hold:
-                return 0, after
-            return registry.hold_waiting(tx, now, destination_id, after, CHUNK, hold=hold, actor=actor, reason=reason)
-
-        while True:
-            changed, after = self._ledger.transact_sync(chunk, "operator")
-            total += changed
-            if progress is not None:
-                progress(total)
-            if changed < CHUNK or (stop is not None and stop.is_set()):
-                return total

@@ -1,0 +1,135 @@
+"""Enabling and disabling a destination, and holding or releasing its pending deliveries to match."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable
+from typing import Final
+
+from redrive.ledger.base import Ledger
+from redrive.ledger.limits import destination_state as switched
+from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables.audit import append_audit
+from redrive.ledger.tables.destinations import DestinationRow
+from redrive.ledger.tx import Tx
+
+CHUNK: Final = 1000
+GONE: Final = "410 Gone"
+ENGINE: Final = "redrive"
+"""The actor recorded for automatic changes."""
+_STATES: Final = ("enabled", "disabled")
+_log = logging.getLogger("redrive.webhooks")
+
+
+def set_enabled(tx: Tx, now: int, row: DestinationRow, enabled: bool, actor: str, reason: str | None) -> None:
+    """Record an operator's change to a locked destination. Call :func:`set_holds` after the commit."""
+    if registry.set_enabled(tx, row.destination_id, enabled, now, None if enabled else reason):
+        if enabled:
+            switched.enabled(tx, now, row.destination_id, f"by {actor}")
+        action, states = ("enable", _STATES[::-1]) if enabled else ("disable", _STATES)
+        append_audit(tx, now, actor, f"destination.{action}", row.destination_id, reason, *states)
+    elif not enabled and switched.taken_over(tx, now, row.destination_id, reason or ""):
+        registry.touch(tx)
+        was = f"disabled automatically: {row.disabled_why}"
+        append_audit(tx, now, actor, "destination.disable", row.destination_id, reason, was, "disabled")
+
+
+def disable_automatically(
+    ledger: Ledger,
+    destination_id: str,
+    why: str,
+    probe_us: int,
+    still: Callable[[Tx], object] | None,
+    stop: threading.Event | None,
+) -> None:
+    """Disable a destination unless ``still`` returns false, and schedule a notification event and a probe."""
+
+    def operation(tx: Tx, now: int) -> str | None:
+        row = registry.find(tx, destination_id)
+        if (
+            row is None
+            or (still is not None and not still(tx))
+            or not registry.set_enabled(tx, destination_id, False, now, why)
+        ):
+            return None
+        switched.disabled(tx, now, destination_id, why, probe_us)
+        append_audit(tx, now, ENGINE, "destination.disable", destination_id, why, *_STATES)
+        return row.name
+
+    name = ledger.transact_sync(operation, "operator")
+    if name is not None:
+        held = set_holds(ledger, destination_id, True, ENGINE, why, None, stop)
+        _log.warning(
+            "destination %s (%s) %s; disabled; %d %s held",
+            destination_id,
+            name,
+            f"returned {why}" if why == GONE else why,
+            held,
+            "delivery" if held == 1 else "deliveries",
+        )
+
+
+def record_probe(ledger: Ledger, destination_id: str, seq: int, *, delivered: bool) -> int | None:
+    """Record a probe's result. If it re-enables the destination, return the number of deliveries released."""
+
+    def operation(tx: Tx, now: int) -> bool:
+        if not tx.run(sql("destination_tried"), (destination_id, seq)):
+            return False  # this delivery is no longer the probe
+        registry.touch(tx)
+        if not delivered or not registry.set_enabled(tx, destination_id, True, now, None):
+            return False
+        switched.enabled(tx, now, destination_id, f"by {ENGINE}")
+        append_audit(tx, now, ENGINE, "destination.enable", destination_id, None, *_STATES[::-1])
+        return True
+
+    if not ledger.transact_sync(operation, "operator"):
+        return None
+    return set_holds(ledger, destination_id, False, ENGINE, "enabled", None)
+
+
+def finish(ledger: Ledger, stop: threading.Event | None) -> int:
+    """Complete interrupted calls of :func:`set_holds`, and return the number of deliveries changed."""
+
+    def query(tx: Tx) -> list[tuple[str, bool]]:
+        # Runs without the write lock. Held deliveries are indexed. Finding those that should be held needs a scan
+        # per disabled destination, but there are few of those.
+        rows = registry.listed(tx, None)
+        enabled = {row.destination_id for row in rows if row.enabled}
+        held = sorted(registry.held_destinations(tx) & enabled)
+        disabled = [row.destination_id for row in rows if not row.enabled and not row.removed]
+        return [(one, False) for one in held] + [(one, True) for one in disabled if registry.has_waiting(tx, one)]
+
+    unfinished = ledger.read_sync(query)
+    return sum(set_holds(ledger, one, disabled, ENGINE, "reconcile", None, stop) for one, disabled in unfinished)
+
+
+def set_holds(
+    ledger: Ledger,
+    destination_id: str,
+    hold: bool,
+    actor: str,
+    reason: str,
+    progress: Callable[[int], None] | None,
+    stop: threading.Event | None = None,
+) -> int:
+    """Hold or release a destination's deliveries in batches, so that a large backlog does not block other writers.
+
+    Each batch rechecks the destination's state and stops if a concurrent call has reversed it.
+    """
+    total, after = 0, 0
+
+    def chunk(tx: Tx, now: int) -> tuple[int, int]:
+        row = registry.find(tx, destination_id)
+        if row is None or bool(row.enabled) is hold:
+            return 0, after
+        return registry.hold_waiting(tx, now, destination_id, after, CHUNK, hold=hold, actor=actor, reason=reason)
+
+    while True:
+        changed, after = ledger.transact_sync(chunk, "operator")
+        total += changed
+        if progress is not None:
+            progress(total)
+        if changed < CHUNK or (stop is not None and stop.is_set()):
+            return total
