@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 from rich.text import Text
@@ -15,6 +16,7 @@ from redrive.insight import capacity
 from redrive.insight.explanation import Known as Known
 from redrive.insight.explanation import describe, last_result
 from redrive.insight.explanation import reason as reason
+from redrive.insight.reasons import Reason
 from redrive.insight.situation import FailingDestination
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import (
@@ -42,7 +44,10 @@ _STYLES: Final = {
 
 def explain(known: Known) -> str:
     """Explain a delivery's state as ``cause | next step``."""
-    return str(describe(known))
+    reasons = [Reason("paused", pause_text(pause, known.names, known.now)) for pause in known.paused]
+    if known.served is False:
+        reasons.append(Reason("no_worker", f"no worker runs handler {known.view.handler}; start one with redrive up"))
+    return str(describe(replace(known, reasons=known.reasons or reasons)))
 
 
 def last(view: DeliveryView | DeadLetterView) -> str:

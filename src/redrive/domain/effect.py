@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from redrive.domain.outcome import SUCCESS, Category, Flag, OutcomeKind
@@ -49,6 +49,15 @@ class Ambiguity(enum.StrEnum):
     """The receiver reported a failure, such as HTTP 500, possibly after a side effect."""
     IDEMPOTENT = "idempotent"
     """The handler is declared idempotent, so a duplicate is harmless."""
+
+
+AMBIGUITY_TEXT: Final[Mapping[str, str]] = {
+    Ambiguity.NO_RESPONSE: "the result was lost, so the work may well have succeeded",
+    Ambiguity.IMPORTED: "the queue's consumer may have processed the message",
+    Ambiguity.EXCEPTION: "the handler may have made changes before it raised",
+    Ambiguity.ERROR_RESPONSE: "the receiver returned an error, so the work probably failed but may have been done",
+    Ambiguity.IDEMPOTENT: "the handler is idempotent, so a duplicate is harmless",
+}
 
 
 class Tried(NamedTuple):

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from redrive.domain.effect import Ambiguity, Verdict
+from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, Verdict
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Category
 from redrive.domain.text import plural
@@ -14,7 +14,7 @@ from redrive.insight.reasons import Reason, of_delivery
 from redrive.ledger.limits.gate_names import Names
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.ambiguity import CONFIRMED, IMPORTED, effect_of
-from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, Record, TimelineEntry
+from redrive.ledger.records import AttemptView, DeadLetterView, DeliveryView, PauseView, Record, TimelineEntry
 from redrive.ledger.statements import sql
 from redrive.ledger.times import ago, utc
 from redrive.ledger.tx import Tx
@@ -34,13 +34,6 @@ _FAILURE_TEXT: Final[Mapping[str, str]] = {
     Category.WORKER_LOST: "lost its worker",
     Category.REJECTED: "rejected the delivery permanently",
     Category.CONFIRM_FAILED: "could not confirm the outcome",
-}
-AMBIGUITY_TEXT: Final[Mapping[str, str]] = {
-    Ambiguity.NO_RESPONSE: "the result was lost, so the work may well have succeeded",
-    Ambiguity.IMPORTED: "the queue's consumer may have processed the message",
-    Ambiguity.EXCEPTION: "the handler may have made changes before it raised",
-    Ambiguity.ERROR_RESPONSE: "the receiver returned an error, so the work probably failed but may have been done",
-    Ambiguity.IDEMPOTENT: "the handler is idempotent, so a duplicate is harmless",
 }
 _WAITS: Final = {
     "paused": "a pause is active",
@@ -98,6 +91,10 @@ class Known:
     names: Mapping[str, str]
     """Destination IDs to names."""
     now: int
+    served: bool | None = None
+    """Whether a running worker has the handler, if known. Superseded by ``reasons``."""
+    paused: Sequence[PauseView] = ()
+    """The pauses that apply to the delivery. Superseded by ``reasons``."""
     reasons: Sequence[Reason] = ()
     """The reasons that an unfinished delivery is in its state, most important first."""
 
@@ -125,7 +122,8 @@ def load(tx: Tx, now: int, seq: int, *, sees_all: bool = True) -> Known:
         reasons = [replace(one, text="") if one.code in _SHARED else one for one in reasons]
     found = [] if runs_user_code(view.handler) else tx.rows(sql("why_destination"), (view.destination,))
     names = {view.destination: found[0][1]} if found else {}
-    return Known(view, timeline.attempts(tx, seq), timeline.timeline(tx, seq, counted=sees_all), names, now, reasons)
+    entries = timeline.timeline(tx, seq, counted=sees_all)
+    return Known(view, timeline.attempts(tx, seq), entries, names, now, reasons=reasons)
 
 
 def describe(known: Known) -> Explanation:

@@ -9,7 +9,7 @@ from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import says
 from redrive.api.route import Row
 from redrive.api.routes.deliveries import State
-from redrive.api.routes.pagination import Past, Reason, Which, common, with_filters
+from redrive.api.routes.pagination import Past, Reason, Which, common
 from redrive.domain.actor import Role
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeliveryFilter
@@ -20,7 +20,6 @@ SelectedAt = Annotated[Past, says("The preview's `selected_at`. Deliveries accep
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-@with_filters(DeliveryFilter)
 class BulkSelection(Which):
     """Unfinished deliveries, selected by ID or by filters."""
 

@@ -10,7 +10,7 @@ from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import Kind, one_of, says
 from redrive.api.responses import Listed
 from redrive.api.route import Row
-from redrive.api.routes.pagination import After, Limit, Reason, Which, common, with_filters
+from redrive.api.routes.pagination import After, Limit, Reason, Which, common
 from redrive.domain.actor import Role
 from redrive.domain.delivery import Disposition
 from redrive.domain.results import JobProgress
@@ -24,7 +24,6 @@ State = Annotated[Disposition, Kind(_STATE.schema, _STATE.read)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-@with_filters(DeliveryFilter)
 class Wanted(Which):
     """Filters and pagination for listing deliveries."""
 

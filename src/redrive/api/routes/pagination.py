@@ -79,8 +79,8 @@ _AUTHORIZED: Final[dict[str, Any]] = {"event_type": EventType | None, "redrive":
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Which:
-    """Base of requests that filter deliveries or dead letters. Decorate subclasses with :func:`with_filters`."""
+class TenantFilter:
+    """Base of requests that filter by tenant."""
 
     tenant: Whose = None
 
@@ -91,7 +91,7 @@ def with_filters(of: type[DeliveryFilter | DeadFilter]) -> Callable[[type[T]], t
     def decorate(request: type[T]) -> type[T]:
         added = {}
         for one in PARAMETERS:
-            if not hasattr(request, one.name):
+            if not hasattr(TenantFilter, one.name):
                 kind: Any = _AUTHORIZED.get(one.name, Past if one.kind is datetime else one.kind | None)
                 bounds = {"minimum": 0, "maximum": one.maximum} if one.kind is int else {}
                 added[one.name] = Annotated[kind, says(f"{one.describe(of)}.", **bounds)]
@@ -100,6 +100,12 @@ def with_filters(of: type[DeliveryFilter | DeadFilter]) -> Callable[[type[T]], t
         return request
 
     return decorate
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+@with_filters(DeliveryFilter)
+class Which(TenantFilter):
+    """Base of requests that filter deliveries or dead letters."""
 
 
 def common(caller: Caller, given: Which) -> dict[str, Any]:

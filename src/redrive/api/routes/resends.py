@@ -8,7 +8,7 @@ from typing import Annotated, Final
 from redrive.api.authorization import Caller, DeliveryId, EventType
 from redrive.api.requests import says
 from redrive.api.route import Row
-from redrive.api.routes.pagination import Past, Reason, Which
+from redrive.api.routes.pagination import Past, Reason, TenantFilter
 from redrive.api.routes.redrives import Attempts, Canary, Digest, HaltPercent, Pace, StartNow, previewed
 from redrive.domain.actor import Role
 from redrive.domain.recovery import ATTEMPTS
@@ -20,7 +20,7 @@ from redrive.recovery.resend import FILTERS, Resend
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ResendSelection(Which):
+class ResendSelection(TenantFilter):
     """The selection for a resend: delivery IDs or filters."""
 
     deliveries: Annotated[tuple[DeliveryId, ...], says("IDs of delivered webhooks.", minItems=1, maxItems=1000)] = ()

@@ -46,7 +46,10 @@ def known(session: Session, delivery: str) -> Known:
     view, attempts, entries = operations.show(delivery), operations.attempts(delivery), operations.timeline(delivery)
     why = session.insight.why(delivery)
     reasons = (StateReason(why.code, why.text, why.since_at, why.until_at), *why.also)
-    return Known(view, attempts, entries, operations.destination_names(), session.now(), reasons)
+    waiting = view.disposition == "waiting"
+    served = all(one.code != "no_worker" for one in reasons) if waiting else None
+    paused = operations.pausing.board().over(view.handler, view.destination, view.tenant) if waiting else ()
+    return Known(view, attempts, entries, operations.destination_names(), session.now(), served, paused, reasons)
 
 
 def list_(

@@ -14,12 +14,11 @@ from redrive.cli.commands.dead import Ids as Ids
 from redrive.cli.output import ago, plural, utc, when
 from redrive.cli.session import Session
 from redrive.domain.delivery import Cause
-from redrive.domain.effect import Ambiguity, Verdict
+from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, Verdict
 from redrive.domain.gates import Rate
 from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS, LeftOut
 from redrive.domain.release import CANARY, HALT_PERCENT, State
 from redrive.errors import InvalidInput
-from redrive.insight.explanation import AMBIGUITY_TEXT
 from redrive.ledger.records import span
 
 if TYPE_CHECKING:

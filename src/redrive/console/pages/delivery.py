@@ -11,11 +11,12 @@ from starlette.responses import JSONResponse, Response
 from redrive.console.formatting import AMBIGUITIES, Sign, ago, clock, dated, lasting, sentence
 from redrive.console.pages.home import Headline
 from redrive.console.request_context import Visit
-from redrive.domain.effect import Ambiguity, ambiguity_of
+from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, ambiguity_of
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.recovery import Facts, LeftOut, left_out
 from redrive.domain.values import check_reason
-from redrive.insight.explanation import AMBIGUITY_TEXT, Explanation, request_count
+from redrive.insight.explanation import Explanation, request_count
+from redrive.insight.why import Because
 from redrive.ledger.queries.ambiguity import as_tried, effect_of
 from redrive.ledger.records import ABSENT, AttemptView, DeliveryView, TimelineEntry
 from redrive.recovery.preview import Selection
@@ -47,12 +48,17 @@ class Item(NamedTuple):
     """A timeline row. ``kind`` is ``gen``, ``open``, ``gap``, ``ahead`` or empty."""
 
     kind: str
-    text: str
+    when: str = ""
+    """Label to show instead of the time."""
     at: int | None = None
     icon: str = ""
     tone: str = ""
-    when: str = ""
-    """Label to show instead of the time."""
+    lead: str = ""
+    """The row's text. The remaining fields are kept for compatibility, and are not displayed."""
+    bold: str = ""
+    code: str = ""
+    rest: str = ""
+    small: str = ""
 
 
 def show(visit: Visit) -> Response:
@@ -70,7 +76,7 @@ def show(visit: Visit) -> Response:
         f"{view.event_type or view.handler} to {visit.called(view.destination)}",
         state=f"{view.disposition} {view.generation} {view.attempt} {view.hold} {view.cancel_requested}",
         view=view,
-        headline=headline(explanation, visit.now),
+        headline=_headline(explanation, visit.now),
         explanation=explanation,
         closed=_discarded(entries),
         may=may(view, policy, repeats),
@@ -175,7 +181,12 @@ def settle(visit: Visit) -> Response:
     return visit.go(f"/deliveries/{view.id}")
 
 
-def headline(explanation: Explanation, now: int) -> Headline:
+def headline(visit: Visit, view: DeliveryView, attempts: Sequence[AttemptView], because: Because) -> Headline:
+    """Return a delivery's headline. Kept for compatibility; ``attempts`` and ``because`` are read from the ledger."""
+    return _headline(visit.app.insight.explain(view.id, actor=visit.actor), visit.now)
+
+
+def _headline(explanation: Explanation, now: int) -> Headline:
     """Lay out a delivery's explanation as the page's headline."""
     icon, tone = _SIGNS.get(explanation.code, ("wait", ""))
     lead = f"{sentence(explanation.state)}. {sentence(explanation.next_step)}."
@@ -187,19 +198,19 @@ def items(view: DeliveryView, entries: Sequence[TimelineEntry], now: int) -> Ite
     died_at: int | None = None
     for entry in entries:
         if died_at is not None and entry.at - died_at > _MIN_GAP_US:
-            yield Item("gap", "in the dead-letter queue", when=lasting(entry.at - died_at))
+            yield Item("gap", lasting(entry.at - died_at), lead="in the dead-letter queue")
         died_at = entry.at if entry.kind == "dead_letter" else None
         if entry.kind in ("accepted", "generation"):
             number = entry.facts["generation"]
-            yield Item("gen", f"Replay {number}" if number else "Original delivery")
+            yield Item("gen", lead=f"Replay {number}" if number else "Original delivery")
         kind = "open" if entry.kind in ("reserved", "leased") else ""
         icon, tone = _SIGNS.get(entry.facts.get("outcome", entry.kind), ("", ""))
-        yield Item(kind, sentence(dated(entry.text, now)), entry.at, icon, tone)
+        yield Item(kind, "", entry.at, icon, tone, sentence(dated(entry.text, now)))
     if view.disposition == "waiting" and view.available_at > now:
         text = f"Attempt {view.attempt + 1} of {view.max_attempts} at {clock(view.available_at, now)}"
-        yield Item("ahead", text, view.available_at, "wait", when=ago(view.available_at, now))
+        yield Item("ahead", ago(view.available_at, now), view.available_at, "wait", lead=text)
     elif view.disposition == "dead" and not _discarded(entries):
-        yield Item("ahead", "In the dead-letter queue until replayed or discarded", now, when="now")
+        yield Item("ahead", "now", now, lead="In the dead-letter queue until replayed or discarded")
 
 
 def _discarded(entries: Sequence[TimelineEntry]) -> bool:

@@ -10,9 +10,8 @@ from starlette.responses import Response
 from redrive.console.charts import portions
 from redrive.console.formatting import AWAITS, REDRIVES, Sign, dated, plural, sentence
 from redrive.console.request_context import Visit
-from redrive.domain.effect import Ambiguity
+from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity
 from redrive.domain.release import State
-from redrive.insight.explanation import AMBIGUITY_TEXT
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.evidence import ORIGIN_DEPTH
 from redrive.recovery.preview import Group, Survey
