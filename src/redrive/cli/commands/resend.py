@@ -6,6 +6,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from redrive.cli.bulk import read_ids
 from redrive.cli.command import Yes, check_reason, command
 from redrive.cli.commands.redrive_output import PACING, Wait, pacing, show_resend
 from redrive.cli.commands.release import follow
@@ -34,7 +35,8 @@ def resend(
     session: Session,
     options: dict[str, Any],
     deliveries: Annotated[
-        list[str] | None, typer.Argument(help="IDs of delivered webhooks (dlv_...)", metavar="[ID]...")
+        list[str] | None,
+        typer.Argument(help="IDs of delivered webhooks (dlv_...), @FILE, or - for stdin", metavar="[ID]..."),
     ] = None,
     backfill: Annotated[
         bool, typer.Option("--backfill", help="Send the events that --destination has not received")
@@ -58,7 +60,7 @@ def resend(
 
     how, wait_s, now = pacing(options), read_seconds(wait, "wait"), session.now()
     chosen = Resend(
-        deliveries=tuple(deliveries or ()),
+        deliveries=read_ids(deliveries) or (),
         tenant=options["tenant"],
         destination=options["destination"],
         event_type=options["event_type"],
