@@ -68,6 +68,7 @@ def test_cli_previews_confirms_and_retries(here: Night) -> None:
     here.work(BUSY)
     hint = ok("replay", "--destination", "crm")
     assert "redrive retry --destination crm" in hint.out + hint.err
+    assert re.search(r"is due (now|in \d|\d)", ok("retry", ids[0]).out)
     assert ok("retry", "--destination", "crm", "-o", "json").json["count"] == 3
     assert run("retry", "--destination", "crm", "--reason", "fixed", "-o", "json").error["param"] == "yes"
     assert here.work() == 0
@@ -78,7 +79,7 @@ def test_cli_previews_confirms_and_retries(here: Night) -> None:
 
 
 @pytest.mark.usefixtures("cli")
-@pytest.mark.parametrize("command", ["retry", "delivery cancel", "dead discard", "replay"])
+@pytest.mark.parametrize("command", ["retry", "delivery cancel", "dead discard", "replay", "resend"])
 def test_an_empty_selection_is_an_error(command: str) -> None:
     for selection in ((), ("-",), ("--destination", ""), ("@missing.txt",)):
         assert run(*command.split(), *selection, *CONFIRM, "-o", "json", stdin="\n").error["code"] == "invalid_input"
@@ -97,6 +98,14 @@ def test_ids_come_from_a_file_or_stdin(here: Night) -> None:
     ok("dead", "approve-discard", *dead, *CONFIRM, env={"REDRIVE_TOKEN": here.token("bob", Role.APPROVER)})
     ok("dead", "discard", "-", *CONFIRM, stdin="\n".join(dead))
     assert here.app.operations.dead().items == []
+
+
+@pytest.mark.usefixtures("cli")
+def test_resend_reads_ids_from_a_file_and_stdin(here: Night) -> None:
+    ids = here.publish(4)
+    here.work()
+    Path("ids.txt").write_text("\n".join(ids[:2]))
+    assert ok("resend", "@ids.txt", "-", "-o", "json", stdin=ids[2]).json["selected"] == 3
 
 
 def test_an_approval_covers_one_selection_for_other_users_until_it_expires(here: Night, address: str) -> None:
@@ -202,3 +211,12 @@ def test_console_filters_by_the_literal_value_all(here: Night, name: str) -> Non
     browser = here.browser()
     submit(browser, browser.get(f"/bulk?action=cancel&state=all&category=all&apply=matching&{name}=all"))
     assert states(here, ids) == ["waiting", "cancelled"]
+
+
+def test_overview_offers_a_retry_only_while_deliveries_wait(here: Night) -> None:
+    here.publish(6)
+    for offered in (True, True, False):
+        here.desk.pass_time(HOUR)
+        here.work(BUSY)
+        page = here.browser().get("/").text
+        assert ("Pause crm" in page, "/bulk/retry" in page) == (True, offered)

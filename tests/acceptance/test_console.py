@@ -239,7 +239,7 @@ def test_uncounted_unknown_outcomes_are_not_shown_as_zero(here: Night, monkeypat
     assert "Too many dead letters" in words(page)
     assert words(page).count("not counted") == 2, "of the destination, and in all"
     assert text(ops, link(page, "not counted")).count("unknown outcome") == 6
-    assert "unknown outcomes not counted" in text(ops, f"/destinations/{here.ids['portal']}")
+    assert "possible effects not counted" in text(ops, f"/destinations/{here.ids['portal']}")
 
 
 def test_truncated_backlog_is_not_shown_as_empty(here: Night, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -62,7 +62,8 @@ def test_retry_is_paced_oldest_first_and_grants_no_attempt(desk: Desk) -> None:
     preview = bulk.preview_retry(JOBS, rate="1/s")
     assert (preview.count, preview.last_attempt, preview.last_due_at) == (5, 5, start + 4 * SECOND)
     assert desk.reserve() == []
-    assert bulk.retry(JOBS, rate="1/s", reason="fixed", actor="ann") == preview
+    result = bulk.retry(JOBS, rate="1/s", reason="fixed", actor="ann")
+    assert result == replace(preview, ambiguous=None, ambiguities={}, applied=None)
     assert bulk.retry(JOBS, rate="1/s", reason="again").count == 0
     assert verify(desk.ledger).problems == ()
     for one in ids:
@@ -206,3 +207,14 @@ def test_postgres_rejects_an_unrecorded_earlier_time(desk: Desk) -> None:
     move(desk, desk.enqueue("a", delay_us=HOUR).seq, desk.now + MINUTE)
     with pytest.raises(Exception, match="illegal change"):
         desk.change("UPDATE @delivery_state SET available_at = ?", desk.now)
+
+
+def test_preview_warns_about_a_success_that_was_reported_late(desk: Desk) -> None:
+    desk.enqueue("a", policy=replace(SLOW, max_attempts=3))
+    (lost,) = desk.reserve()
+    desk.pass_time(HOUR)
+    desk.reap()
+    desk.attempt(BUSY)
+    desk.end(lost, OK)
+    preview = Bulk(desk.ledger).preview_cancel(JOBS)
+    assert (preview.applied, preview.ambiguous, any(preview.warnings())) == (1, 0, True)

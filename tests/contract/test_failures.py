@@ -63,7 +63,7 @@ def api(here: Night) -> Iterator[str]:
 def deploy(here: Night, orders: list[Any], function: Any = invoice, tenant: str = "acme", **options: Any) -> list[str]:
     """Enqueue the orders, run a worker with this version of the handler, and return the delivery IDs."""
     with Redrive(here.desk.url, environment="test", clock=here.desk.clock) as app:
-        app.handler("invoice", policy=ONCE, **options)(function)
+        app.handler("invoice", **{"policy": ONCE, **options})(function)
         ids = [app.enqueue("invoice", order, key=UNIQUE, tenant=tenant).delivery_id for order in orders]
         app.run(burst=True)
     return ids
@@ -208,11 +208,28 @@ def test_lost_response_differs_from_an_error_response(here: Night) -> None:
     assert here.app.plans.look(Selection()).ambiguities == {"no_response": 1, "error_response": 2}
     browser = here.browser()
     assert lost in browser.get(link(browser.get("/").text, "1 with an unknown")).text
+    assert "2 with an error response" in browser.get(f"/destinations/{here.ids['crm']}").text
     preview = browser.get("/redrives/new?tenant=acme").text
     assert "1 may be processed twice" in preview
     rest = browser.get(link(preview, "Exclude them")).text
     assert "2 dead letters" in rest
     assert "processed twice" not in rest
+
+
+def test_retry_preview_warns_as_a_replay_does(here: Night, api: str) -> None:
+    slow = Policy(max_attempts=3, max_age=24 * HOUR, base=8 * HOUR, cap=8 * HOUR)
+    ids = {"exception": deploy(here, [{}], policy=slow), "idempotent": deploy(here, [{}], policy=slow, idempotent=True)}
+    here.destination("crm", policy=slow)
+    for kind, outcome in (("no_response", UNSURE), ("error_response", BUSY)):
+        ids[kind] = here.publish()
+        here.work(outcome)
+    with Client(api, here.token("ann")) as client:
+        for kind, (one,) in ids.items():
+            view, warned = here.app.operations.show(one), kind in ("exception", "no_response")
+            assert view.ambiguity == kind
+            for preview in (client.bulk.preview_retry([one]), here.app.bulk.preview_cancel([one])):
+                assert (preview.ambiguous, preview.ambiguities) == (view.ambiguous, {kind: 1})
+                assert (any(preview.warnings()), any(preview.notes())) == (warned, not warned)
 
 
 @pytest.mark.promise("count-throttled")

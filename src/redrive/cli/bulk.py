@@ -87,14 +87,14 @@ def _print_preview(session: Session, preview: BulkReport) -> None:
         rows = [(names.get(to, to) or "-", f"{count:,}") for to, count in preview.destinations.items()]
         session.out.table(("DESTINATION", "DELIVERIES"), rows, right=("DELIVERIES",))
     _print_totals(session, preview, "{} would be " + ("retried early" if preview.rate else "cancelled"))
-    for warning in preview.warnings():
-        session.out.note(warning)
+    for text in (*preview.warnings(), *preview.notes()):
+        session.out.note(text)
 
 
 def _print_totals(session: Session, report: BulkReport, template: str) -> None:
     text = template.format(plural(report.count, "delivery"))
     if report.last_due_at is not None:
-        text += f" at {report.rate}; the last is due at {when(report.last_due_at, session.now())}"
+        text += f" at {report.rate}; the last is due {when(report.last_due_at, session.now())}"
     session.out.line(text, style="bold")
     for count, explanation in report.skips():
         session.out.note(f"skipped {count:,}: {explanation}")

@@ -19,7 +19,7 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import iso
 
 WINDOWS: Final[Mapping[str, str]] = {"1h": "last hour", "3h": "last 3 h", "24h": "last 24 h", "7d": "last 7 days"}
-DOUBTS: Final[Mapping[str, str]] = {"1": "unknown", "0": "known"}
+DOUBTS: Final[Mapping[str, str]] = {"1": "possible effect", "0": "known"}
 CATEGORIES: Final = tuple(category.value for category in Category)
 _RENAMED: Final = {"event_type": "event", "ambiguous": "doubt"}
 _PARAMETERS: Final = {_RENAMED.get(one.name, one.name): one for one in PARAMETERS}

@@ -11,6 +11,7 @@ from typing import Final
 
 from redrive.domain.actor import Role, permit, role_of, sees_all
 from redrive.domain.delivery import Disposition
+from redrive.domain.effect import Ambiguity, Verdict
 from redrive.domain.gates import Breaker, Gate, GateKind, Rate
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.recovery_rules import RecoveryRules
@@ -20,6 +21,7 @@ from redrive.errors import Conflict, Forbidden
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.reschedule import reschedule
 from redrive.ledger.limits import gate_names, gates
+from redrive.ledger.queries.ambiguity import verdicts
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.statements import ledger_now, sql, steady
 from redrive.ledger.tables.audit import append_audit
@@ -141,7 +143,9 @@ class _Run:
         """Process every batch and return the totals."""
         as_of = seen.selected_at if seen else self._ledger.read_sync(lambda tx: ledger_now(tx, self._ledger.estimate()))
         destinations, skipped, breakers, sample = Counter[str](), Counter[str](), set[str](), list[str]()
-        ambiguous = running = last_attempt = 0
+        running = last_attempt = 0
+        # Reading every attempt is slow, and only informs the decision to retry.
+        counts_effects, effects = self._reason is None or self._rate is None, Counter[str]()
         last_due_at = None
         for batch in self._batches(as_of):
             self._next_slot_ns = batch.next_slot_ns
@@ -152,20 +156,24 @@ class _Run:
             skipped += batch.skipped
             sample += [row.id for row in batch.changed[: _SAMPLE_SIZE - len(sample)]]
             last_due_at = max(batch.due_times.values(), default=last_due_at)
+            if counts_effects and batch.changed:
+                effects += self._ledger.read_sync(partial(_count_effects, rows=batch.changed))
             for row in batch.changed:
                 destinations[row.destination] += 1
-                ambiguous += row.ambiguous
                 running += row.disposition == Disposition.LEASED
                 last_attempt += row.attempts_left == 1 and row.seq in batch.due_times
         if not destinations and not skipped:
             self._ledger.read_sync(self._check_names)
+        ambiguities = {kind.value: effects[kind] for kind in Ambiguity if effects[kind]}
         return BulkReport(
             selected_at=as_of,
             count=destinations.total(),
             destinations=dict(destinations.most_common()),
             skipped=dict(skipped.most_common()),
             sample=tuple(sample),
-            ambiguous=ambiguous,
+            ambiguous=sum(ambiguities.values()) - effects[Ambiguity.IDEMPOTENT] if counts_effects else None,
+            ambiguities=ambiguities,
+            applied=effects[Verdict.APPLIED] if counts_effects else None,
             running=running,
             last_attempt=last_attempt,
             rate=str(self._rate) if self._rate else None,
@@ -271,6 +279,12 @@ class _Run:
             error = gate_names.unknown(tx, destination=given.destination, handler=given.handler, tenant=given.tenant)
             if error:
                 raise error
+
+
+def _count_effects(tx: Tx, rows: Sequence[Candidate]) -> Counter[str]:
+    """Count deliveries by their :class:`Ambiguity`, or by their :class:`Verdict` if it is certain."""
+    steady(tx)
+    return Counter(one.ambiguity or one.verdict for one in verdicts(tx, [row.seq for row in rows]).values())
 
 
 def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str], list[gates.GateView]]:

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity
 from redrive.ledger.records import Record
 
 _SKIP_REASONS: Final = {
@@ -20,6 +21,7 @@ _SKIP_REASONS: Final = {
     "due": "already due",
     "due_sooner": "already due sooner than this rate would allow",
 }
+_LOW_RISK: Final = (Ambiguity.ERROR_RESPONSE, Ambiguity.IDEMPOTENT)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,8 +38,12 @@ class BulkReport(Record):
     """Number of unchanged deliveries by reason, such as ``paused`` or ``retry_after``."""
     sample: tuple[str, ...] = ()
     """IDs of the oldest five deliveries in ``count``."""
-    ambiguous: int = 0
-    """Deliveries in ``count`` that may already have taken effect."""
+    ambiguous: int | None = None
+    """Deliveries in ``count`` that may have taken effect and are not idempotent. None in the result of a retry."""
+    ambiguities: Mapping[str, int] = field(default_factory=dict)
+    """Number of deliveries for each :class:`~redrive.domain.effect.Ambiguity`. Empty in the result of a retry."""
+    applied: int | None = None
+    """Deliveries in ``count`` whose success was reported late. None in the result of a retry."""
     running: int = 0
     """Deliveries in ``count`` that are cancelled only if their running attempt fails."""
     last_attempt: int = 0
@@ -62,10 +68,22 @@ class BulkReport(Record):
         """Return (count, explanation) for each reason in ``skipped``."""
         return [(count, _SKIP_REASONS.get(reason, reason)) for reason, count in self.skipped.items()]
 
+    def notes(self) -> Iterator[str]:
+        """Yield the possible earlier effects that do not need a warning."""
+        for kind in _LOW_RISK:
+            if count := self.ambiguities.get(kind):
+                # An idempotent handler makes a retry safe, but cancelling does not undo its changes.
+                cancels = kind is Ambiguity.IDEMPOTENT and not self.rate
+                text = "the handler may have made changes, which are not undone" if cancels else AMBIGUITY_TEXT[kind]
+                yield f"for {count:,}, {text}"
+
     def warnings(self) -> Iterator[str]:
         """Yield the consequences to show before asking for confirmation."""
-        if self.ambiguous:
-            yield f"{self.ambiguous:,} may already have taken effect"
+        if self.applied:
+            yield f"{self.applied:,} already took effect: success was reported late"
+        for kind in Ambiguity:
+            if kind not in _LOW_RISK and (count := self.ambiguities.get(kind)):
+                yield f"{count:,} may already have taken effect: {AMBIGUITY_TEXT[kind]}"
         if self.running:
             yield f"{self.running:,} running now will be cancelled only if the current attempt fails"
         if self.last_attempt:

@@ -41,7 +41,6 @@ class Candidate(NamedTuple):
     fence: int
     available_at: int
     attempts_left: int
-    ambiguous: int
     cancel_requested: int
     in_backoff: bool
     """Whether a failure or deferral set ``available_at``. Otherwise the producer chose that time."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Sequence
+from functools import cache
 from itertools import groupby
 from operator import itemgetter
 from typing import Final, NamedTuple, TypeVar
@@ -44,13 +45,18 @@ def verdicts(tx: Tx, seqs: Sequence[int]) -> dict[int, Judgement]:
     reported = {seq for seq, kind in noted if kind in REPORTS}
     imported = {seq for seq, kind in noted if kind == IMPORTED}
     found = {}
+    classify = cache(_classify)  # deliveries that failed in the same outage mostly have the same history
     for seq in seqs:
         rows = tried.get(seq, [])
-        attempts = [Tried._make(row[1:8]) for row in rows]
-        verdict = judge(attempts, reported=seq in reported, imported=seq in imported).verdict
-        ambiguity = ambiguity_of(attempts, imported=seq in imported) if verdict is Verdict.IN_DOUBT else None
-        found[seq] = Judgement(rows, verdict, ambiguity)
+        history = tuple(tuple(row[1:8]) for row in rows)
+        found[seq] = Judgement(rows, *classify(history, seq in reported, seq in imported))
     return found
+
+
+def _classify(history: Sequence[Row], reported: bool, imported: bool) -> tuple[Verdict, Ambiguity | None]:
+    attempts = [Tried._make(row) for row in history]
+    verdict = judge(attempts, reported=reported, imported=imported).verdict
+    return verdict, ambiguity_of(attempts, imported=imported) if verdict is Verdict.IN_DOUBT else None
 
 
 def judged(tx: Tx, found: Sequence[tuple[int, View]]) -> list[View]:
