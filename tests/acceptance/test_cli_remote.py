@@ -37,6 +37,8 @@ AT_THE_LEDGER: Final = {
     "purge": (),
     "dead import": ("orders",),
     "backup": ("copy.db",),
+    "ledger copy": ("--to", "postgresql:///unused"),
+    "ledger reopen": ("--reason", "postponed"),
     "audit export": (),
     "audit verify": (),
     "audit checkpoint": (),

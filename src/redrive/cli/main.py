@@ -151,6 +151,7 @@ _SECTIONS: Final = {
         "audit": "audit",
         "verify": "verify",
         "backup": "backup",
+        "ledger": "ledger",
         "purge": "purge",
     },
 }

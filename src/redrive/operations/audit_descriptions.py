@@ -37,6 +37,8 @@ _TEMPLATES: Final = {
     "recovery.rules": "changed the replay approval threshold",
     "queue.imported": "imported dead letters of {}",
     "queue.import_stopped": "stopped importing dead letters of {}",
+    "ledger.copied": "copied the ledger to PostgreSQL",
+    "ledger.reopened": "made the copied ledger writable again",
     "clock.repaired": "set the ledger's clock back",
 }
 """Description templates by action. Other actions use their last segment as the verb, as in ``delivery.held``."""

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from redrive.cli.command import WhyNot, command
-from redrive.cli.output import plural
+from redrive.cli.output import Output, plural
 from redrive.cli.session import Session
 from redrive.ledger.records import span
+
+if TYPE_CHECKING:
+    from redrive.ledger.integrity.verify import Report
 
 Repair = Annotated[
     bool,
@@ -41,13 +44,18 @@ def verify(session: Session, repair_clock: Repair = False, reason: WhyNot = None
     if not out.is_table:
         out.document({**report.as_dict(), "ok": report.ok})
         return session.status
+    print_report(out, report)
+    return session.status
+
+
+def print_report(out: Output, report: Report) -> None:
+    """Print the result of a verification, with a table of any problems."""
     if report.ok:
         out.line(f"{plural(report.checked, 'delivery')} verified: the ledger is consistent", style="green")
-        return 0
+        return
     out.line(f"{plural(report.total, 'problem')} in {plural(report.checked, 'delivery')}", style="bold red")
     rows = [(problem.rule, problem.delivery or "-", problem.message) for problem in report.problems]
     out.table(("RULE", "DELIVERY", "WHAT CONTRADICTS WHAT"), rows)
     more = report.total - len(report.problems)
     if more > 0:
         out.note(f"and {plural(more, 'more problem')}")
-    return session.status

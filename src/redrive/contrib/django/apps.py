@@ -34,7 +34,7 @@ def _migrate_ledger(using: str, verbosity: int, stdout: Any = None, **_: object)
     if using != app.config.database:
         return
     if (steps := app.init()) and verbosity:
-        (stdout or sys.stdout).write(f"Migrated the redrive ledger to {steps[-1]}.\n")
+        (stdout or sys.stdout).write(f"Migrated redrive's ledger to {steps[-1]}.\n")
     test_database.disconnect_when_needed()
 
 

@@ -202,7 +202,7 @@ def keys_between(
     apart = -apart if certain else apart
     a = schema.audit.c
     repaired = sa.select(a.audit).where(a.target == CLOCK, a.action == CLOCK_REPAIRED).limit(1)
-    if tx.dialect == "sqlite" and tx.rows(*compiled(tx, repaired)):
+    if tx.rows(*compiled(tx, repaired)):  # a PostgreSQL ledger can inherit a repair from SQLite
         return None, None
     low, high = (tx.rows(*compiled(tx, sa.select(end(key))))[0][0] for end in (sa.func.min, sa.func.max))
     if low is None:

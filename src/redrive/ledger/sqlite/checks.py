@@ -38,7 +38,7 @@ def look(url: str, environment: str) -> Iterator[Finding]:
             if defect is None
             else checks.warning("sqlite", sqlite3.sqlite_version, defect)
         )
-        yield _writable(path)
+        yield _writable(conn, path)
         yield _claim()
         if version:
             migrate.check_environment(conn, path, environment)
@@ -83,7 +83,10 @@ async def _claims_test_job(url: str) -> bool:
     return [lease.payload for lease in claimed.leases] == [job.payload]
 
 
-def _writable(path: Path) -> Finding:
+def _writable(conn: sqlite3.Connection, path: Path) -> Finding:
+    with translated(path):
+        if ("trigger", "redrive_retired") in conn.execute(sql("schema_names")).fetchall():
+            return checks.failed("writable", "no, it was copied to PostgreSQL", "use the PostgreSQL URL")
     # SQLite creates the write-ahead log in the same directory.
     if os.access(path, os.W_OK) and os.access(path.parent, os.W_OK | os.X_OK):
         return checks.ok("writable", "yes")

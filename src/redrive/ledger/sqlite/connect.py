@@ -99,6 +99,11 @@ def translate(exc: sqlite3.Error, path: Path) -> LedgerError | NotFound:
         return NotALedger(f"{path} is not a SQLite database", hint="nothing was changed; choose another file")
     if code == sqlite3.SQLITE_CORRUPT:
         return LedgerCorrupt(f"{where} is corrupt", hint="stop all workers and restore from a backup")
+    if code == sqlite3.SQLITE_CONSTRAINT and "copied to PostgreSQL" in str(exc):  # see transfer.sql
+        return LedgerReadOnly(
+            f"{where} is read-only because it was copied to PostgreSQL",
+            hint="use the PostgreSQL URL; if redrive ledger copy did not finish, run it again",
+        )
     if code == sqlite3.SQLITE_CONSTRAINT:
         return LedgerCorrupt(f"{where} rejected a change that violates an integrity constraint: {exc}")
     if code == sqlite3.SQLITE_IOERR:

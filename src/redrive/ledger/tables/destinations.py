@@ -63,7 +63,7 @@ def insert(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) 
     """Insert a destination with retry policy ``policy``. Return False if the tenant already uses the name."""
     if not tx.run(sql("destination_insert"), row[:11]):
         return False
-    _store_policy(tx, row.destination_id, policy)
+    store_policy(tx, row.destination_id, policy)
     tx.many(sql("subscription_insert"), [(row.destination_id, text) for text in filters])
     touch(tx)
     return True
@@ -75,7 +75,7 @@ def update(tx: Tx, row: DestinationRow, filters: Sequence[str], policy: Policy) 
         sql("destination_update"),
         (row.destination_id, row.scope, row.url, row.settings, row.updated_at),
     )
-    _store_policy(tx, row.destination_id, policy)
+    store_policy(tx, row.destination_id, policy)
     tx.run(sql("subscription_clear"), (row.destination_id,))
     tx.many(sql("subscription_insert"), [(row.destination_id, text) for text in filters])
     touch(tx)
@@ -101,7 +101,7 @@ def set_credential(tx: Tx, destination_id: str, credential: str | None) -> None:
     tx.run(sql("destination_credential"), (destination_id, credential))
 
 
-def _store_policy(tx: Tx, destination_id: str, policy: Policy) -> None:
+def store_policy(tx: Tx, destination_id: str, policy: Policy) -> None:
     """Store a destination's retry policy on PostgreSQL, which needs it to fan out events in SQL."""
     if tx.dialect == "postgres":
         version = policy.version

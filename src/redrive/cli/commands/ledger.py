@@ -1,0 +1,80 @@
+"""``ledger``: move a SQLite ledger to PostgreSQL."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from typing import Annotated
+
+import typer
+
+from redrive.cli.command import Reason, WhyNot, Yes, check_reason, command
+from redrive.cli.commands.verify import print_report
+from redrive.cli.output import plural
+from redrive.cli.session import Session
+
+group = typer.Typer(help="Move a SQLite ledger to PostgreSQL.", no_args_is_help=True)
+Target = Annotated[str, typer.Option("--to", help="URL of a new or empty PostgreSQL ledger", metavar="URL")]
+LedgerOnly = Annotated[
+    bool, typer.Option("--ledger-only", help="Proceed even if the file has other tables, which stay in SQLite")
+]
+
+
+def copy(session: Session, to: Target, ledger_only: LedgerOnly = False, reason: WhyNot = None) -> int | None:
+    """Copy a SQLite ledger to PostgreSQL, and verify the copy.
+
+    Stop all workers and producers first. The SQLite ledger becomes read-only, so that no work is lost or run twice. If
+    the command is interrupted, run it again.
+
+    Example: redrive ledger copy --to postgresql://redrive@db.example.com/shop
+    """
+    from redrive.ledger import opening
+    from redrive.ledger.integrity.verify import verify
+    from redrive.ledger.transfer.copy import copy_ledger
+
+    if reason is not None:
+        check_reason(reason)
+    app, out = session.app(), session.out
+    with out.progress("copying rows") as progress:
+        copied = copy_ledger(
+            app.url, to, app.environment, actor=session.actor, reason=reason, ledger_only=ledger_only, progress=progress
+        )
+    if out.is_table:
+        done = f"copied {plural(sum(copied.rows.values()), 'row')}" if copied.rows else "already copied"
+        out.line(f"{done} to {copied.target}; the SQLite ledger is now read-only")
+    with closing(opening.open_ledger(to, app.environment)) as ledger, out.progress("verifying") as progress:
+        report = verify(ledger, progress)
+    session.status = 0 if report.ok else 1
+    if not out.is_table:
+        out.document({**copied.as_dict(), "verify": report.as_dict(), "ok": report.ok})
+        return session.status
+    print_report(out, report)
+    if report.ok:
+        out.note("next: change the ledger URL of your workers and producers, and start them")
+    else:
+        out.note("to check the SQLite ledger, run: redrive verify; to return to it, run: redrive ledger reopen")
+    return session.status
+
+
+def reopen(session: Session, reason: Reason, yes: Yes = False) -> int | None:
+    """Make a copied SQLite ledger writable again.
+
+    Stop using the PostgreSQL copy first. Nothing is copied back: work enqueued on PostgreSQL stays there, and
+    deliveries that have finished since the copy run again.
+
+    Example: redrive ledger reopen --reason "move postponed"
+    """
+    from redrive.ledger.transfer import source
+
+    check_reason(reason)
+    app = session.app()
+    session.out.confirm("reopen the SQLite ledger? Deliveries that finished on PostgreSQL will run again.", yes=yes)
+    reopened = source.reopen(app.url, app.environment, actor=session.actor, reason=reason)
+    if session.out.is_table:
+        session.out.line("the ledger is writable again" if reopened else "the ledger is already writable")
+    else:
+        session.out.document({"reopened": reopened})
+    return 0
+
+
+command(group, "copy", settings=("actor",))(copy)
+command(group, "reopen", settings=("actor",))(reopen)

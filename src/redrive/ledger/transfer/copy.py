@@ -1,0 +1,116 @@
+"""Copy a SQLite ledger to PostgreSQL so that its work is never runnable in both.
+
+Each database has one transaction. SQLite's holds the write lock, makes the ledger read-only and commits first, so no
+write is accepted after the rows were read. After a crash, running the copy again completes it:
+
+- Before either commit, the source is unchanged and the target is empty.
+- Between the commits, the source is read-only and the target is empty. The rows are copied again.
+- After both, the target contains the source's audit entry for the copy, and nothing remains to be done.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import closing
+from dataclasses import dataclass
+
+from redrive.domain.units import SECOND
+from redrive.errors import Conflict, InvalidInput
+from redrive.ledger import opening
+from redrive.ledger.postgres import migrate
+from redrive.ledger.postgres.connect import PostgresUrl, connect, translated
+from redrive.ledger.postgres.tx import PsycopgTx
+from redrive.ledger.records import Record
+from redrive.ledger.sqlite.clock import ALARM_US, wall_us
+from redrive.ledger.sqlite.tx import RawTx
+from redrive.ledger.statements import ledger_now, sql
+from redrive.ledger.times import span
+from redrive.ledger.transfer import source as sqlite
+from redrive.ledger.transfer import tables
+from redrive.ledger.transfer.statements import statement
+
+
+@dataclass(frozen=True, slots=True)
+class Copied(Record):
+    """The result of copying a ledger."""
+
+    target: str
+    """The target's URL, without a password."""
+    rows: dict[str, int]
+    """Rows copied from each table. Empty if an earlier run had completed the copy."""
+    other_tables: tuple[str, ...]
+    """Tables in the SQLite file that are not part of the ledger."""
+
+
+def copy_ledger(
+    url: str,
+    to: str,
+    environment: str,
+    *,
+    actor: str,
+    reason: str | None = None,
+    ledger_only: bool = False,
+    progress: Callable[[int, int], None] = lambda done, total: None,
+    clock: Callable[[], int] | None = None,
+) -> Copied:
+    """Copy the SQLite ledger at ``url`` to the PostgreSQL URL ``to``, and make the source read-only.
+
+    ``clock`` (microseconds UTC) replaces the host's and the server's clocks in tests.
+
+    Raises:
+        Conflict: Workers are running, the target is not empty, the source was copied to another target or its time is
+            ahead of the server's, or the file has other tables and ``ledger_only`` is not set.
+        LedgerVersion: The schemas do not match.
+    """
+    if not opening.is_postgres(to):
+        raise InvalidInput("the target is not a PostgreSQL URL", param="to", hint="use postgresql://user@host/database")
+    opening.check_url(to)
+    address, now = PostgresUrl.parse(to), (clock or wall_us)()
+    with sqlite.locked(url, environment) as source, translated(address.where), closing(connect(address)) as conn:
+        target = PsycopgTx(conn, address.schema)
+        own, others = sqlite.table_names(source)
+        exists = migrate.version_of(conn, address) > 0
+        earlier = sqlite.retirement(source)
+        if earlier is None:
+            sqlite.check_stopped(source, now)
+            if others and not ledger_only:
+                raise Conflict(
+                    f"the file has tables that are not part of the ledger and would not be copied: {', '.join(others)}",
+                    hint="pass --ledger-only to leave them in SQLite, and set database in any cleanup policy that "
+                    "sweeps them",
+                )
+            sqlite.retire(source, now, address.where, actor, reason)
+        elif exists and target.rows(statement("has_entry"), (earlier.entry, earlier.digest)):
+            return Copied(address.where, {}, tuple(others))
+        elif not exists or earlier.target != address.where:  # an interrupted copy always leaves its schema
+            raise Conflict(
+                f"this ledger was already copied to {earlier.target}",
+                param="to",
+                hint="a second copy would run the same work twice; to abandon the first, run: redrive ledger reopen",
+            )
+        if not exists:
+            migrate.apply(conn, address, environment)
+        migrate.check(conn, address)
+        migrate.check_environment(conn, address, environment)
+        counts = tables.count_rows(source, own)
+
+        target.run("BEGIN ISOLATION LEVEL READ COMMITTED")
+        target.run(sql("transaction_settings"), ("" if clock is None else str(clock()),))
+        target.run(sql("migration_settings"), ("10s",))
+        _wait_for_server_clock(source, target)
+        tables.load(source, target, counts, progress)
+        source.run("COMMIT")
+        target.run("COMMIT")
+    return Copied(address.where, counts, tuple(others))
+
+
+def _wait_for_server_clock(source: RawTx, target: PsycopgTx) -> None:
+    """Wait out a small clock skew, because ledger time must not move backwards."""
+    ahead = ledger_now(source, 0) - ledger_now(target, 0)
+    if ahead > ALARM_US:
+        raise Conflict(
+            f"the SQLite ledger's time is {span(ahead)} ahead of the PostgreSQL server's clock",
+            hint="nothing was copied; synchronize the clocks of both hosts, then run: redrive verify --repair-clock",
+        )
+    time.sleep(max(ahead, 0) / SECOND)

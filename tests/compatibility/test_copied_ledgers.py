@@ -1,0 +1,69 @@
+"""SQLite ledgers of earlier releases keep their history and finish their work after a copy to PostgreSQL."""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from tests.compatibility import evidence, record, transcript
+from tests.compatibility.test_ledgers import HERE, RELEASES, check, soon_after
+from tests.compatibility.test_unfinished_work import BASELINE, check_upgrade
+
+from redrive import Redrive
+from redrive.ledger.transfer.copy import copy_ledger
+
+pytestmark = pytest.mark.promise("ledger-copy")
+
+
+def restore(recording: Path, folder: Path) -> tuple[str, str]:
+    """Load a recorded ledger. Return its URL and its release's description of it."""
+    with closing(sqlite3.connect(folder / "shop.db")) as connection:
+        connection.executescript((recording / "sqlite.sql").read_text(encoding="utf-8"))
+    return f"sqlite:///{folder}/shop.db", (recording / "sqlite.json").read_text(encoding="utf-8")
+
+
+def migrate_and_copy(url: str, description: str, target: str) -> None:
+    now = soon_after(json.loads(description))() - 1_000_000
+    with Redrive(url, clock=lambda: now) as old, Redrive(target, clock=lambda: now) as new:
+        old.init()
+        before, checkpoint = evidence.read(old), old.audit.verify().checkpoint
+        copy_ledger(old.url, target, old.environment, actor="operator", ledger_only=True, clock=lambda: now)
+        assert evidence.read(new) == before
+        assert new.audit.verify(checkpoint).ok
+
+
+@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.full
+def test_a_copied_ledger_deduplicates_and_drains(release: str, tmp_path: Path, database: str) -> None:
+    url, description = restore(HERE / release, tmp_path)
+    migrate_and_copy(url, description, database)
+    check(release, description, database)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("build", record.commits(since="0.4.0"))
+def test_a_ledger_written_by_a_later_release_is_copied(build: str, tmp_path: Path, database: str) -> None:
+    source, url = tmp_path / "source", f"sqlite:///{tmp_path}/shop.db"
+    record.extract(record.commits()[build], source)
+    transcript.lay_out(HERE / "0.3.0", tmp_path)
+    commands = [step.command for step in transcript.read(HERE / "0.3.0" / "session.txt")]
+    transcript.play(commands, tmp_path, source / "src", {"REDRIVE_LEDGER": url})
+    description = record.run(source, "evidence", url)
+    migrate_and_copy(url, description, database)
+    check("0.3.0", description, database)
+
+
+def test_replays_schedules_and_sweeps_continue(tmp_path: Path, database: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    source, description = restore(BASELINE, tmp_path)
+    migrate_and_copy(source, description, database)
+
+    def reconfigured(url: str, cleanup: dict[str, dict[str, object]], **options: object) -> Redrive:
+        """Use the new ledger, and keep sweeping the tables in the SQLite file."""
+        policies = {name: {**policy, "database": url} for name, policy in cleanup.items()}
+        return Redrive(database, cleanup=policies, **options)
+
+    monkeypatch.setattr("redrive.Redrive", reconfigured)
+    check_upgrade("sqlite", source, monkeypatch)
