@@ -51,7 +51,9 @@ def copy(session: Session, to: Target, ledger_only: LedgerOnly = False, reason: 
     if report.ok:
         out.note("next: change the ledger URL of your workers and producers, and start them")
     else:
-        out.note("to check the SQLite ledger, run: redrive verify; to return to it, run: redrive ledger reopen")
+        out.note(
+            "to check the SQLite ledger, run: redrive verify; to return to it, run: redrive ledger reopen --reason TEXT"
+        )
     return session.status
 
 

@@ -87,7 +87,8 @@ def copy_ledger(
             raise Conflict(
                 f"this ledger was already copied to {earlier.target}",
                 param="to",
-                hint="a second copy would run the same work twice; to abandon the first, run: redrive ledger reopen",
+                hint="a second copy would run the same work twice; "
+                "to abandon the first, run: redrive ledger reopen --reason TEXT",
             )
         if not exists:
             migrate.apply(conn, address, environment)
