@@ -96,7 +96,8 @@ def test_ids_come_from_a_file_or_stdin(here: Night) -> None:
     assert ok("replay", "-", "-o", "json", stdin="\n".join(dead)).json["selected"] == 3
     assert run("dead", "discard", "-", *CONFIRM, "-o", "json", stdin="\n".join(dead)).error["param"] == "approval"
     ok("dead", "approve-discard", *dead, *CONFIRM, env={"REDRIVE_TOKEN": here.token("bob", Role.APPROVER)})
-    ok("dead", "discard", "-", *CONFIRM, stdin="\n".join(dead))
+    discarded = ok("dead", "discard", "-", *CONFIRM, stdin="\n".join(dead))
+    assert "crm: 3" in discarded.out + discarded.err
     assert here.app.operations.dead().items == []
 
 

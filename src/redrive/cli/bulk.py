@@ -52,7 +52,7 @@ def select(session: Session, options: Mapping[str, Any], ids: Sequence[str] | No
     """Return the IDs or the filter on the command line. Raise :class:`InvalidInput` for both or neither."""
     if bool(ids) is any(options[name] not in (None, []) for name in LIST_FILTERS):
         raise InvalidInput(
-            "select deliveries with either IDs or filters, but not both",
+            "select deliveries with either IDs or filters" + (", but not both" if ids else ""),
             hint="for example --destination orders, or --state waiting for all waiting deliveries",
         )
     return read_ids(ids) or delivery_filter(session, options)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import enum
-from typing import TYPE_CHECKING, Annotated, Any
+from collections import Counter
+from dataclasses import replace
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -20,6 +22,9 @@ if TYPE_CHECKING:
     from redrive.recovery.dead_letters import Seen
     from redrive.recovery.preview import Selection
 
+_IDS_PER_QUERY: Final = 100
+"""Keeps the URL of a remote query short."""
+
 
 class Resolved(enum.StrEnum):
     """How a dead letter was resolved outside redrive."""
@@ -34,7 +39,7 @@ Payload = Annotated[str, typer.Argument(help="The corrected payload: text, @FILE
 
 
 def _preview(session: Session, options: dict[str, Any], deliveries: list[str] | None) -> tuple[Selection, Seen]:
-    """Select the dead letters to discard. For filters, also list the matches by destination and error."""
+    """Select the dead letters to discard. List them by destination and error."""
     chosen = selection(
         session,
         {**options, "doubts_settled": False, "generations": None},
@@ -43,12 +48,23 @@ def _preview(session: Session, options: dict[str, Any], deliveries: list[str] | 
         example="dead discard dlv_... --reason 'test data'",
     )
     seen = session.backend().letters.look(chosen, actor=session.actor)
-    if session.out.is_table and not deliveries:
+    if session.out.is_table:
         names = session.operations.destination_names()
-        for one in session.operations.dead_counts(chosen.filter):
-            to = names.get(one.destination, one.destination) or "jobs"
-            session.out.tell(f"{to}: {plural(one.count, 'dead letter')} ({one.category})")
+        for (destination, category), count in _counts(session, chosen).most_common():
+            to = names.get(destination, destination) or "jobs"
+            session.out.tell(f"{to}: {plural(count, 'dead letter')} ({category})")
     return chosen, seen
+
+
+def _counts(session: Session, chosen: Selection) -> Counter[tuple[str, str]]:
+    """Count the selected dead letters by destination and category."""
+    ids = list(dict.fromkeys(chosen.deliveries or ()))
+    parts = [replace(chosen.filter, deliveries=ids[n : n + _IDS_PER_QUERY]) for n in range(0, len(ids), _IDS_PER_QUERY)]
+    counts: Counter[tuple[str, str]] = Counter()
+    for part in parts or [chosen.filter]:
+        for group in session.operations.dead_counts(part):
+            counts[group.destination, group.category] += group.count
+    return counts
 
 
 def approve_discard(
