@@ -89,6 +89,17 @@ class Look:
         self._took(name or path, median(times))
         return answer.text
 
+    def once(self, path: str, name: str) -> None:
+        """Time one request for a page that starts a background query, and then the query."""
+        started = time.monotonic()
+        response = self._browser.get(path)
+        self._took(name, (time.monotonic() - started) * 1000)
+        while 'aria-busy="true"' in response.text:
+            time.sleep(0.2)
+            response = self._browser.get(response.url)
+        assert response.status_code == 200, path
+        print(f"{'until it is counted':<42}{time.monotonic() - started:>6.1f} s", flush=True)
+
     def late(self, page: str, name: str = "") -> None:
         """Wait until what a page says is to come has come, which has no bar; print how long that took, under a name."""
         started = time.monotonic()
@@ -155,6 +166,8 @@ def outage(app: Redrive, look: Look, target: str) -> None:
     look.at("/deliveries?state=waiting&doubt=1", f"those in doubt, of {WAITING:,} that wait")
     look.at(f"/deliveries?state=waiting&doubt=1&destination={target}", "the same of a destination")
     look.at(f"/destinations/{target}", "its page")
+    for action in ("retry", "cancel"):
+        look.once(f"/bulk/{action}?state=waiting&destination={target}", f"preview: {action} {WAITING:,}")
     look.at("/pauses", "/pauses, with how many are in doubt")
 
 
@@ -174,6 +187,7 @@ def main() -> int:
             look = Look(app)
             for name, path in pages(app, target).items():
                 look.late(look.at(path, name))
+            look.once("/bulk/discard?handler=bill", f"preview: discard {args.dead:,}")
             redrives(app, look)
             outage(app, look, target)
             look.close()

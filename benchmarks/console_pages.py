@@ -14,7 +14,8 @@ def pages(app: Redrive, destination: str) -> dict[str, str]:
         *("/deliveries?state=delivered", "/deliveries?state=cancelled", "/deliveries?category=http_5xx"),
         *("/deliveries?since=1h", "/deliveries?state=dead&doubt=1", "/deliveries?state=dead&category=dns"),
         *("/deliveries?q=A-7", "/destinations", "/redrives", "/redrives/new", "/workers", "/sweeps", "/audit"),
-        *("/pauses", "/help"),
+        *("/pauses", "/help", "/errors", "/deliveries?state=dead&error=KeyError"),
+        "/deliveries?state=dead&location=shop/billing.py",
     ]
     dead = app.operations.dead(limit=1).items[0].delivery
     done = app.operations.search(DeliveryFilter(dispositions=[Disposition.DELIVERED]), limit=1).items[0].id

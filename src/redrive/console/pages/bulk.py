@@ -17,7 +17,6 @@ from redrive.domain.delivery import Disposition
 from redrive.domain.recovery_rules import is_same_person
 from redrive.errors import Conflict, InvalidInput
 from redrive.insight.bounded_queries import Glance
-from redrive.ledger.queries.builder import oldest_seqs
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.times import iso
 from redrive.recovery.bulk_report import BulkReport
@@ -31,6 +30,7 @@ _PREVIEWS: Final = {
     "discard": "/bulk/discard",
     "replay": "/redrives/new",
 }
+_PAGE_SIZE: Final = 500
 
 
 def choose(visit: Visit) -> Response:
@@ -107,10 +107,12 @@ def _deliveries(visit: Visit) -> Deliveries:
 
 
 def _many_deliveries(visit: Visit) -> bool:
+    """Return whether the selection has more than one page of deliveries, or is slow to search."""
     selection = _deliveries(visit)
     if not isinstance(selection, DeliveryFilter):
         return False
-    return len(visit.app.ledger.read_sync(lambda tx: oldest_seqs(tx, selection, 0, QUICK + 1))) > QUICK
+    page = Glance(visit.app.ledger, visit.actor).deliveries(selection, after=None, limit=min(QUICK, _PAGE_SIZE))
+    return page.next is not None
 
 
 def _rate(text: str) -> str | None:

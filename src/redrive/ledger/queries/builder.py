@@ -98,7 +98,9 @@ def bounded_statement(
 def oldest_seqs(tx: Tx, filters: DeliveryFilter, after: int, limit: int) -> list[int]:
     """Return the seqs of up to ``limit`` matching deliveries above ``after``, oldest first."""
     steady(tx)
-    wanted = _wanted(tx, filters, None)
+    # Finished deliveries precede most unfinished ones, so the first page skips them whatever the size of the backlog.
+    is_live = filters.dispositions is not None and not any(one > Disposition.LEASED for one in filters.dispositions)
+    wanted = _wanted(tx, filters, None, "live" if is_live and not after else None)
     if wanted is None:
         return []
     search = _statement(tx, replace(wanted, low=max(after + 1, wanted.low or 0), direction=sa.asc), limit)
@@ -141,7 +143,7 @@ def view_columns(d: Any, s: Any, e: Any, policy: Any, name: Any) -> list[sa.Colu
     ]
 
 
-def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None) -> _Wanted | None:
+def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None, preferred: Start | None = None) -> _Wanted | None:
     d, s = delivery.c, state.c
     states, events = equal(s, filters, ("generation",)), list[Clause]()
     if filters.status is not None:
@@ -191,7 +193,7 @@ def _wanted(tx: Tx, filters: DeliveryFilter, before: int | None) -> _Wanted | No
             start = start or "event"
         else:
             events.append(event.c.event_key == filters.event_key)
-    start = start or _start(tx, filters, dispositions)
+    start = start or preferred or _start(tx, filters, dispositions)
     for name in ("tenant", "scope", "destination", "handler"):
         value = getattr(filters, name)
         if value is not None and name != start:
