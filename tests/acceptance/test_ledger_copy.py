@@ -269,3 +269,15 @@ def test_an_inconsistent_ledger_fails_verification(old: Redrive, database: str) 
 def test_the_source_must_be_sqlite_and_the_target_postgresql(old: Redrive, database: str) -> None:
     assert copy(old, old.url).error["param"] == "to"
     assert copy(Redrive(database), database).error["param"] == "ledger"
+
+
+def test_the_ledger_flag_applies_when_the_application_uses_another_ledger(
+    old: Redrive, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "moved_shop.py").write_text(f"from redrive import Redrive\napp = Redrive({database!r})\n")
+    monkeypatch.syspath_prepend(tmp_path)
+    (tmp_path / "moved.toml").write_text('app = "moved_shop:app"\n')
+    config = ("--config", str(tmp_path / "moved.toml"))
+    assert copy(old, database, *config).code == 0
+    ok("ledger", "reopen", "--ledger", old.url, "--reason", "postponed", "--yes", *config)
+    assert_writable(old)

@@ -19,6 +19,16 @@ LedgerOnly = Annotated[
 ]
 
 
+def _source(session: Session) -> tuple[str, str]:
+    """Return the SQLite ledger's URL and environment. ``--ledger`` applies even if the application uses another."""
+    settings = session.settings
+    if not session.flags.get("ledger") or settings.app is None:
+        app = session.app()
+        return app.url, app.environment
+    has_environment = settings.is_set("environment")
+    return settings.ledger, settings.environment if has_environment else session.load_app(settings.app).environment
+
+
 def copy(session: Session, to: Target, ledger_only: LedgerOnly = False, reason: WhyNot = None) -> int | None:
     """Copy a SQLite ledger to PostgreSQL, and verify the copy.
 
@@ -33,15 +43,15 @@ def copy(session: Session, to: Target, ledger_only: LedgerOnly = False, reason: 
 
     if reason is not None:
         check_reason(reason)
-    app, out = session.app(), session.out
+    (url, environment), out = _source(session), session.out
     with out.progress("copying rows") as progress:
         copied = copy_ledger(
-            app.url, to, app.environment, actor=session.actor, reason=reason, ledger_only=ledger_only, progress=progress
+            url, to, environment, actor=session.actor, reason=reason, ledger_only=ledger_only, progress=progress
         )
     if out.is_table:
         done = f"copied {plural(sum(copied.rows.values()), 'row')}" if copied.rows else "already copied"
         out.line(f"{done} to {copied.target}; the SQLite ledger is now read-only")
-    with closing(opening.open_ledger(to, app.environment)) as ledger, out.progress("verifying") as progress:
+    with closing(opening.open_ledger(to, environment)) as ledger, out.progress("verifying") as progress:
         report = verify(ledger, progress)
     session.status = 0 if report.ok else 1
     if not out.is_table:
@@ -49,7 +59,7 @@ def copy(session: Session, to: Target, ledger_only: LedgerOnly = False, reason: 
         return session.status
     print_report(out, report)
     if report.ok:
-        out.note("next: change the ledger URL of your workers and producers, and start them")
+        out.note("next, unless this was a trial: change the ledger URL of your workers and producers, and start them")
     else:
         out.note(
             "to check the SQLite ledger, run: redrive verify; to return to it, run: redrive ledger reopen --reason TEXT"
@@ -68,9 +78,9 @@ def reopen(session: Session, reason: Reason, yes: Yes = False) -> int | None:
     from redrive.ledger.transfer import source
 
     check_reason(reason)
-    app = session.app()
+    url, environment = _source(session)
     session.out.confirm("reopen the SQLite ledger? Deliveries that finished on PostgreSQL will run again.", yes=yes)
-    reopened = source.reopen(app.url, app.environment, actor=session.actor, reason=reason)
+    reopened = source.reopen(url, environment, actor=session.actor, reason=reason)
     if session.out.is_table:
         session.out.line("the ledger is writable again" if reopened else "the ledger is already writable")
     else:

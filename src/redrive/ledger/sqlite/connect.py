@@ -102,7 +102,8 @@ def translate(exc: sqlite3.Error, path: Path) -> LedgerError | NotFound:
     if code == sqlite3.SQLITE_CONSTRAINT and "copied to PostgreSQL" in str(exc):  # see transfer.sql
         return LedgerReadOnly(
             f"{where} is read-only because it was copied to PostgreSQL",
-            hint="use the PostgreSQL URL; if redrive ledger copy did not finish, run it again",
+            hint="use the PostgreSQL URL; if redrive ledger copy did not finish, run it again; "
+            "to abandon the copy, run: redrive ledger reopen --reason TEXT",
         )
     if code == sqlite3.SQLITE_CONSTRAINT:
         return LedgerCorrupt(f"{where} rejected a change that violates an integrity constraint: {exc}")

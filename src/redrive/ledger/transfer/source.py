@@ -49,7 +49,8 @@ def check_stopped(tx: RawTx, now: int) -> None:
     if workers := tx.rows(sql("migration_workers"), (now - LIVE_US,)):
         raise Conflict(
             "workers are running: " + ", ".join(f"PID {pid} on {host}" for host, pid, _ in workers),
-            hint=f"stop them first; a killed worker counts as running for {LIVE_US // 1_000_000} seconds",
+            hint="stop them first; if they were killed, or if this file is a backup, "
+            f"wait {LIVE_US // 1_000_000} seconds for their heartbeats to expire",
         )
 
 
