@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from redrive.domain.ports import Extended
@@ -91,6 +91,7 @@ class Fleet:
     u=st.floats(0, 1, exclude_max=True),
     late=st.floats(0, 2),
 )
+@example(phases=[0.25, 0.375], before=0.0, outage=17.0, u=0.5, late=1.625)
 def test_after_an_outage_of_any_length_no_live_workers_lease_is_reaped(
     phases: list[float], before: float, outage: float, u: float, late: float
 ) -> None:

@@ -109,7 +109,8 @@ class Heartbeat:
         """
         last, ahead, since = self._last, self._ahead, self._since  # read in reverse order of writing
         is_set_forward = _ahead(ledger_us) > ahead + self._interval_s
-        return since + self._grace_s <= lease_clock() <= last + 2 * self._interval_s and not is_set_forward
+        is_settled = since + self._grace_s <= lease_clock() <= last + 2 * self._interval_s
+        return self.healthy and is_settled and not is_set_forward
 
     def lost_by(self, ledger_us: int) -> int:
         """Return the time by which a lease must have expired for this worker to reclaim it as abandoned. Thread-safe.
