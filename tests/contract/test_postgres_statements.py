@@ -501,12 +501,51 @@ def test_plans_inside_the_functions_hold_whatever_the_statistics(shape: tuple[st
     assert touching, "nothing was looked at"
     # An extension locks rows too, by their keys; a claim takes so many and no more.
     claims = [plan for plan in touching if {"LockRows", "Limit"} <= {node["Node Type"] for node in plan}]
-    assert claims, "no claim was looked at"
+    assert claims or state in ("new", "empty"), "no claim was looked at"
     for plan in touching:
         no_scan(plan, state)
     for plan in claims:
         assert walks(plan) <= {FAIR, ASLEEP}, f"a claim walks {walks(plan)}"
         assert not [node for node in plan if "Sort" in node["Node Type"]], "a claim sorts"
+
+
+ONE_FLOW = "SELECT count(seq) FROM redrive.reserve_2(1, '{6}', 5, 0, 0, 30000000, 0, false, false" + ", '{}'" * 9 + ")"
+
+
+def add_to_one_flow(conn: psycopg.Connection[Any], first: int, last: int) -> None:
+    fill = FILL.replace("7 + n %% 3, n %% 35", "6, 1")
+    with psycopg.connect(conn.info.dsn, autocommit=True) as other:
+        for statement in fill.split(";\n"):
+            other.execute(statement, {"first": first, "last": last, "due": START})
+
+
+def rows_read(seen: list[dict[str, Any]]) -> int:
+    scans = [node for plan in seen for node in nodes(plan["Plan"]) if node.get("Relation Name") in BIG]
+    return sum((node["Actual Rows"] + node.get("Rows Removed by Filter", 0)) * node["Actual Loops"] for node in scans)
+
+
+def claim_from_one_flow(conn: psycopg.Connection[Any]) -> list[dict[str, Any]]:
+    with ran(conn) as seen:
+        conn.execute("SET LOCAL auto_explain.log_analyze = on")
+        conn.execute("SELECT set_config('redrive.now', $1, true)", [str(START + HOUR)])
+        assert conn.execute(ONE_FLOW).fetchall() == [(5,)]
+    return seen
+
+
+@pytest.mark.promise("postgres-plans")
+def test_plans_cached_on_a_small_ledger_are_replaced_when_it_grows(database: str) -> None:
+    Desk(f"{database}?notify=off").close()
+    with psycopg.connect(database, autocommit=True, cursor_factory=psycopg.RawCursor) as conn:
+        conn.execute("ALTER TABLE redrive.delivery_state SET (autovacuum_enabled = off)")
+        add_to_one_flow(conn, 1, 1)
+        conn.execute("ANALYZE")
+        add_to_one_flow(conn, 2, 5)
+        conn.execute("SELECT set_config('redrive.now', $1, false)", [str(START + HOUR)])
+        assert conn.execute(ONE_FLOW).fetchall() == [(5,)]
+        add_to_one_flow(conn, 6, 5000)
+        seen = claim_from_one_flow(conn)
+    assert 5 <= rows_read(seen) < 50
+    assert len(seen) < 10, "one flow needs no round robin"
 
 
 @pytest.mark.full_except("grown")

@@ -94,6 +94,81 @@ BEGIN
 END
 $$;
 
+-- Record the blocked flows in a result of gates_over_1, and lock the limits of the others.
+CREATE OR REPLACE FUNCTION {schema}.lock_limits_1(INOUT c {schema}.claim, states int[], limits text[], opens bigint[])
+LANGUAGE plpgsql AS $$
+DECLARE
+  needed bigint[]; locked bigint[]; rooms int[]; began bigint;
+BEGIN
+  IF 2 = ANY (states) THEN
+    c.closed := true;
+    c.open_at := least(c.open_at, (SELECT min(f.at) FROM unnest(states, opens) f (state, at) WHERE f.state = 2));
+  END IF;
+  IF 1 = ANY (states) THEN
+    needed := ARRAY(SELECT DISTINCT u.gate::bigint
+                    FROM unnest(limits, states) f (limits, state), unnest(string_to_array(f.limits, ',')) u (gate)
+                    WHERE f.state = 1 AND u.gate::bigint <> ALL (c.gates) ORDER BY 1);
+  END IF;
+  IF needed <> '{}' THEN
+    began := {schema}.clock_us();
+    IF c.gates = '{}' THEN
+      locked := ARRAY(SELECT g.gate FROM {schema}.gate g WHERE g.gate = ANY (needed) ORDER BY g.gate FOR UPDATE);
+    ELSE
+      -- We already hold some of these locks, so waiting for more could deadlock.
+      locked := ARRAY(SELECT g.gate FROM {schema}.gate g WHERE g.gate = ANY (needed) ORDER BY g.gate
+                      FOR UPDATE SKIP LOCKED);
+    END IF;
+    c.waited_us := c.waited_us + {schema}.clock_us() - began;
+    c.now_us := greatest(c.now_us, {schema}.clock_us());
+    SELECT array_agg(n.gate), array_agg(coalesce(r.room, 0)) INTO needed, rooms
+    FROM unnest(needed) n (gate) LEFT JOIN {schema}.gate_rooms_1(locked, c.now_us, c.room) r ON r.gate = n.gate;
+    c.gates := c.gates || needed;
+    c.gate_rooms := c.gate_rooms || rooms;
+    c.gate_used := c.gate_used || array_fill(0, ARRAY[cardinality(needed)]);
+  END IF;
+END
+$$;
+
+-- Return the position in gates of the limit that allows the fewest leases, or null if limits is null.
+CREATE OR REPLACE FUNCTION {schema}.tightest_1(limits text, gates bigint[], rooms int[], OUT tightest int)
+LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+DECLARE
+  gate bigint;
+BEGIN
+  FOREACH gate IN ARRAY string_to_array(limits, ',')::bigint[] LOOP
+    IF tightest IS NULL OR rooms[array_position(gates, gate)] < rooms[tightest] THEN
+      tightest := array_position(gates, gate);
+    END IF;
+  END LOOP;
+END
+$$;
+
+-- Add locked rows to a claim, and count them against their limits.
+CREATE OR REPLACE FUNCTION {schema}.add_selected_1(INOUT c {schema}.claim, places tid[], seqs bigint[], limits text)
+LANGUAGE plpgsql AS $$
+DECLARE
+  n     constant int := cardinality(places);
+  rooms int[] := c.gate_rooms;
+  used  int[] := c.gate_used;
+  gate  bigint;
+  at    int;
+BEGIN
+  c.selected := c.selected || places;
+  c.room := c.room - n;
+  IF limits IS NOT NULL THEN
+    c.limited_seqs := c.limited_seqs || seqs;
+    c.limited_limits := c.limited_limits || array_fill(limits, ARRAY[n]);
+    FOREACH gate IN ARRAY string_to_array(limits, ',')::bigint[] LOOP
+      at := array_position(c.gates, gate);
+      rooms[at] := rooms[at] - n;
+      used[at] := used[at] + n;
+    END LOOP;
+    c.gate_rooms := rooms;
+    c.gate_used := used;
+  END IF;
+END
+$$;
+
 -- Return how many more leases each limit scope allows. The caller must have locked their rows.
 --
 -- The result is the smaller of the remaining rate tokens and concurrency permits, or 0 if the scope was blocked while
@@ -144,22 +219,17 @@ CREATE OR REPLACE FUNCTION {schema}.passable_1(f_limits text[], f_state int[], g
                                                mine int)
 RETURNS int LANGUAGE plpgsql AS $$
 DECLARE
-  tight bigint[] := '{}'; best bigint; g bigint; total bigint := 0;
+  tight int[] := '{}'; best int; total bigint := 0;
 BEGIN
   FOR i IN 1 .. cardinality(f_state) LOOP
     CONTINUE WHEN f_state[i] >= 2;
     IF f_limits[i] IS NULL THEN
       RETURN mine;
     END IF;
-    best := NULL;
-    FOREACH g IN ARRAY string_to_array(f_limits[i], ',')::bigint[] LOOP
-      IF best IS NULL OR g_rooms[array_position(g_gates, g)] < g_rooms[array_position(g_gates, best)] THEN
-        best := g;
-      END IF;
-    END LOOP;
+    best := {schema}.tightest_1(f_limits[i], g_gates, g_rooms);
     IF best <> ALL (tight) THEN
       tight := tight || best;
-      total := total + g_rooms[array_position(g_gates, best)];
+      total := total + g_rooms[best];
     END IF;
   END LOOP;
   RETURN greatest(1, least(mine, total));
@@ -205,10 +275,13 @@ $$;
 -- Return when to retry exhausted limits: once 50 ms worth of rate tokens has accumulated, or after 100 ms for a
 -- concurrency permit. full_up is true if any of the scopes has a concurrency limit.
 CREATE OR REPLACE FUNCTION {schema}.opens_1(of_gates bigint[], now_us bigint, OUT open_at bigint, OUT full_up boolean)
-LANGUAGE sql STABLE AS $$
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
   SELECT min(CASE WHEN g.interval_ns IS NOT NULL AND g.tat_ns > now_us * 1000 + (g.burst - 1) * g.interval_ns
                   THEN (g.tat_ns - (g.burst - greatest(1, least(g.burst, 50000000 / g.interval_ns))) * g.interval_ns + 999) / 1000
                   ELSE now_us + 100000 END),
          coalesce(bool_or(g.concurrency IS NOT NULL), false)
-  FROM {schema}.gate g WHERE g.gate = ANY (of_gates)
+  INTO open_at, full_up
+  FROM {schema}.gate g WHERE g.gate = ANY (of_gates);
+END
 $$;

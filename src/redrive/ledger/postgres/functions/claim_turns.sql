@@ -1,15 +1,18 @@
--- Round-robin selection. Only reserve_2 calls these functions, and they rely on its planner settings. See claim.sql for
--- terminology and for how the queries force an index.
+-- The queries and quotas of round-robin selection (claim_fair.sql). See claim.sql for terminology and for how the
+-- queries force an index. Functions are written in PL/pgSQL because it caches their plans.
 
 -- List the non-empty routes and lanes: replays and retries by route, then first attempts by route.
 CREATE OR REPLACE FUNCTION {schema}.lines_1(of_routes bigint[], OUT l_route bigint[], OUT l_lane int[])
-LANGUAGE sql STABLE AS $$
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
   SELECT coalesce(array_agg(r.route ORDER BY l.lane = 0, r.o, l.lane DESC), '{}'),
          coalesce(array_agg(l.lane ORDER BY l.lane = 0, r.o, l.lane DESC), '{}')
+  INTO l_route, l_lane
   FROM unnest(of_routes) WITH ORDINALITY r (route, o) CROSS JOIN generate_series(0, 2) l (lane)
   WHERE (SELECT s.share FROM {schema}.delivery_state s
          WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = r.route AND s.lane = l.lane
-         ORDER BY s.share LIMIT 1) IS NOT NULL
+         ORDER BY s.share LIMIT 1) IS NOT NULL;
+END
 $$;
 
 -- Find up to spread tenants after from_share, wrapping around as far as last_share, where the claim started. Return
@@ -311,20 +314,24 @@ $$;
 -- Move deliveries that are not yet due out of the active queue until their due time.
 CREATE OR REPLACE FUNCTION {schema}.put_to_sleep_1(of_route bigint, of_lane int, shares bigint[], flows bigint[],
                                                    now_us bigint)
-RETURNS void LANGUAGE sql AS $$
+RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
   UPDATE {schema}.delivery_state s SET stage = 1
   WHERE s.stage = 0 AND s.disposition + 0 = 0 AND s.ctid = ANY (ARRAY(
     SELECT early.ctid FROM unnest(shares, flows) c (share, flow) CROSS JOIN LATERAL (
       SELECT s.ctid FROM {schema}.delivery_state s
       WHERE s.disposition = 0 AND s.hold = 0 AND s.stage = 0 AND s.route = of_route AND s.lane = of_lane
         AND s.share = c.share AND s.flow BETWEEN c.flow AND c.flow AND s.available_at > now_us
-      ORDER BY s.flow, s.priority, s.available_at LIMIT 500 FOR UPDATE SKIP LOCKED) early))
+      ORDER BY s.flow, s.priority, s.available_at LIMIT 500 FOR UPDATE SKIP LOCKED) early));
+END
 $$;
 
 -- Exclude a route and lane's candidate flows from receiving spare capacity, because they will be searched again.
 CREATE OR REPLACE FUNCTION {schema}.asked_anew_1(k_done boolean[], k_route bigint[], k_lane int[], of_route bigint,
                                                  of_lane int)
-RETURNS boolean[] LANGUAGE sql IMMUTABLE AS $$
-  SELECT coalesce(array_agg(k.done OR (k.route = of_route AND k.lane = of_lane) ORDER BY k.o), '{}')
-  FROM unnest(k_done, k_route, k_lane) WITH ORDINALITY k (done, route, lane, o)
+RETURNS boolean[] LANGUAGE plpgsql IMMUTABLE AS $$
+BEGIN
+  RETURN (SELECT coalesce(array_agg(k.done OR (k.route = of_route AND k.lane = of_lane) ORDER BY k.o), '{}')
+          FROM unnest(k_done, k_route, k_lane) WITH ORDINALITY k (done, route, lane, o));
+END
 $$;

@@ -10,10 +10,11 @@ CREATE OR REPLACE FUNCTION {schema}.close_failures_1(by_worker int, of_seqs bigi
                                                      OUT done bigint[], OUT now_us bigint)
 LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off
-SET jit = off SET lock_timeout = '100ms' AS $$
+SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '100ms' AS $$
 DECLARE
   retry boolean := as_cause IS NULL;
 BEGIN
+  PERFORM {schema}.refresh_plans_1();
   now_us := {schema}.clock_us();
   WITH ended AS (
     UPDATE {schema}.delivery_state s

@@ -3,10 +3,11 @@
 -- Return these routes' earliest due time later than after, and the earliest expiry of any lease or delivery.
 CREATE OR REPLACE FUNCTION {schema}.look_1(of_routes bigint[], after bigint,
                                            OUT now_us bigint, OUT due_at bigint, OUT ends_at bigint)
-LANGUAGE plpgsql STABLE
+LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off
-SET jit = off SET lock_timeout = '5s' AS $$
+SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '5s' AS $$
 BEGIN
+  PERFORM {schema}.refresh_plans_1();
   now_us := {schema}.clock_us();
   due_at := (
     SELECT min(first.at)
