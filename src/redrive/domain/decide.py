@@ -26,6 +26,11 @@ MIN_DEFERRAL: Final = SECOND
 OWN_FAULT_DOUBLINGS: Final = 5
 """How many times the delay doubles during a local fault (to 32 s), so that a backlog is not retried every second."""
 
+# Raw values, because operations on flags are slow and an outage calls these rules for every delivery.
+_TOLD_TO_WAIT: Final = Flag.TOLD_TO_WAIT.value
+_RULED_OUT: Final = Flag.RULED_OUT.value
+_SNOOZED: Final = Flag.SNOOZED.value
+
 
 class Entry(enum.Enum):
     """The kind of ledger entry that records a decision."""
@@ -115,12 +120,12 @@ def _charged(delivery: Standing, outcome: Outcome, policy: Policy, u: float) -> 
     # A handler that raises Retry has used its attempt, and may rely on the attempt number increasing.
     throttled = blocks(outcome) and not outcome.block_destination
     flags = outcome.flags | Flag.TOLD_TO_WAIT if throttled and not policy.count_throttled else outcome.flags
-    told_to_wait = bool(flags) and Flag.TOLD_TO_WAIT in flags
+    told_to_wait = bool(flags._value_ & _TOLD_TO_WAIT)
     used = delivery.attempt - 1 if told_to_wait else delivery.attempt
     unknown = outcome.kind is OutcomeKind.UNKNOWN
     # An earlier attempt's effect stays possible until something confirms it or rules it out.
     ambiguous = may_have_acted(outcome.kind, outcome.category) or (
-        delivery.ambiguous and Flag.RULED_OUT not in outcome.flags
+        delivery.ambiguous and not flags._value_ & _RULED_OUT
     )
     cause: Cause | None = None
     if outcome.kind is OutcomeKind.PERMANENT:
@@ -145,7 +150,7 @@ def _charged(delivery: Standing, outcome: Outcome, policy: Policy, u: float) -> 
             flags=flags,
         )
     delay = policy.delay(delivery.attempt, u, outcome.retry_after_us)
-    if Flag.SNOOZED in outcome.flags:
+    if flags._value_ & _SNOOZED:
         delay = max(outcome.retry_after_us or 0, MIN_DEFERRAL)
     return Decision(
         Disposition.WAITING,

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from itertools import repeat
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import Gate
@@ -110,6 +111,11 @@ class Lease(NamedTuple):
     event_id: bytes | None
     event_type: str | None
     occurred_at: int | None
+
+
+def leases_of(rows: Iterable[Iterable[object]]) -> list[Lease]:
+    """Build leases from rows in field order, without the per-row cost of the generated constructor."""
+    return list(map(tuple.__new__, repeat(Lease), rows))
 
 
 class Standing(NamedTuple):
@@ -257,19 +263,23 @@ class Closing(NamedTuple):
     @classmethod
     def of(cls, lease: Lease, outcome: Outcome, u: float, duration_us: int) -> Closing:
         """Build the result of the attempt made under ``lease``."""
-        return cls(  # positional arguments are faster on this hot path
-            lease.seq,
-            lease.fence,
-            lease.generation,
-            lease.attempt,
-            lease.started_at,
-            lease.deferrals,
-            outcome,
-            u,
-            duration_us,
-            0,
-            lease.delivery_id,
-            lease,
+        # This runs for every attempt, and the generated constructor takes twice as long.
+        return tuple.__new__(
+            cls,
+            (
+                lease.seq,
+                lease.fence,
+                lease.generation,
+                lease.attempt,
+                lease.started_at,
+                lease.deferrals,
+                outcome,
+                u,
+                duration_us,
+                0,
+                lease.delivery_id,
+                lease,
+            ),
         )
 
 

@@ -55,6 +55,7 @@ _NUMBER: Final = re.compile("0|-?[1-9][0-9]{0,37}")
 _UUID: Final = re.compile("[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 MAX_KEY_BYTES: Final = 4096
 """Maximum size of an encoded idempotency key, in bytes."""
+_SHORT_KEY: Final = 255
 
 
 class Unique(enum.Enum):
@@ -142,16 +143,26 @@ def _digest(opening: bytes, last: bytes) -> bytes:
     return hashlib.sha256(opening + last).digest()[:16]
 
 
+@lru_cache(maxsize=1024)
+def _single_header(tag: bytes, length: int) -> bytes:
+    """Encode a one-part tuple up to its part's content."""
+    return _item(b"l", _item(tag, bytes(length)))[:-length]
+
+
 def encode_key(key: Key) -> bytes:
     """Encode a key as a tuple. A single value becomes a one-part tuple.
 
     Raises :class:`InvalidInput` if all parts are None or empty, the key exceeds :data:`MAX_KEY_BYTES`, or
     :func:`encode_part` rejects a part.
     """
-    if type(key) is str and key:  # fast path
-        encoded = _item(b"l", encode_part(key))
-        if len(encoded) <= MAX_KEY_BYTES:
-            return encoded
+    # The most common keys need only their header, which depends on the type and length.
+    if type(key) is int and key.bit_length() <= 256:
+        content = b"%d" % key
+        return _single_header(b"i", len(content)) + content
+    if type(key) is str and key.isascii() and 0 < len(key) <= _SHORT_KEY:
+        return _single_header(b"s", len(key)) + key.encode()
+    if type(key) is bytes and 0 < len(key) <= _SHORT_KEY:
+        return _single_header(b"b", len(key)) + key
     parts: tuple[KeyPart, ...] = tuple(key) if isinstance(key, tuple | list) else (key,)  # type: ignore[assignment]
     for part in parts:
         if not (part is None or (isinstance(part, str | bytes | tuple | list) and not part)):
@@ -178,6 +189,8 @@ def key_text(key: Key) -> str:
     """
     if isinstance(key, str):
         text = key
+    elif type(key) is int:
+        text = str(key)
     else:
         parts = key if isinstance(key, tuple | list) else (key,)
         text = "/".join([part.hex() if isinstance(part, bytes) else str(part) for part in parts])
@@ -186,7 +199,7 @@ def key_text(key: Key) -> str:
 
 def delivery_id(handler: str, tenant: str, key: Key) -> bytes:
     """Derive a job's delivery ID from its handler, tenant and idempotency key."""
-    return _digest(_opening("delivery", handler, tenant), encode_key(key))
+    return hashlib.sha256(_opening("delivery", handler, tenant) + encode_key(key)).digest()[:16]
 
 
 def event_id(tenant: str, key: Key) -> bytes:
@@ -234,6 +247,7 @@ def from_text(prefix: str, text: str) -> bytes:
     return number.to_bytes(16, "big")
 
 
+@lru_cache(maxsize=4096, typed=True)
 def route_of(handler: str, envelope_version: int) -> int:
     """Return the 63-bit ID of a route: the handler and envelope version that a worker must support."""
     return int.from_bytes(derive("route", handler, envelope_version)[:8], "big") >> 1

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import enum
+from bisect import bisect_right
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from redrive.domain.units import SECOND
@@ -50,3 +52,9 @@ def microseconds(bounds_s: Sequence[float]) -> tuple[int, ...]:
 def bucket_names(bounds_s: Sequence[float]) -> tuple[str, ...]:
     """Return the bucket labels, ending with ``+Inf``."""
     return (*(f"{bound:g}" for bound in bounds_s), INFINITE)
+
+
+def in_buckets(values: Sequence[int], bounds: Sequence[int]) -> list[int]:
+    """Count sorted values into histogram buckets with these inclusive upper bounds, and a last bucket for the rest."""
+    upto = [0, *(bisect_right(values, bound) for bound in bounds), len(values)]
+    return [above - below for below, above in pairwise(upto)]

@@ -5,6 +5,7 @@ An invalid payload raises :class:`~redrive.errors.PayloadInvalid`, which gives t
 
 from __future__ import annotations
 
+import contextlib
 import json
 import math
 import re
@@ -47,7 +48,7 @@ def canonical_json(value: object) -> bytes:
     """
     if _is_plain(value, MAX_DEPTH):
         try:
-            return _ENCODER.encode(value).encode("utf-8")
+            return "".join(_encode_chunks(value, 0)).encode("utf-8")
         except ValueError:  # a non-finite number or lone surrogate; _walk locates it
             pass
     try:
@@ -58,6 +59,17 @@ def canonical_json(value: object) -> bytes:
 
 
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, sort_keys=True, separators=(",", ":"))
+
+
+def _reusable_encoder() -> Callable[[object, int], Iterable[str]]:
+    """Return ``_ENCODER`` as a function for values without cycles. ``encode`` would build a new C encoder per call."""
+    if (make := getattr(json.encoder, "c_make_encoder", None)) is not None:
+        with contextlib.suppress(TypeError):  # it is undocumented, so its parameters may change
+            return make(None, _ENCODER.default, json.encoder.encode_basestring, None, ":", ",", True, False, False)  # type: ignore[no-any-return]
+    return lambda value, level: (_ENCODER.encode(value),)
+
+
+_encode_chunks = _reusable_encoder()
 _SCALARS = frozenset((str, int, float, bool, type(None)))
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, Protocol, TypeVar
 
@@ -80,6 +80,14 @@ class Ledger(WorkLedger, Protocol):
 
     async def take_async(self, order: Order[R], rejected: Mapping[str, int]) -> R:
         """Store an enqueue or publish request like :meth:`take`, without blocking the event loop."""
+        ...
+
+    def take_parts(self, parts: Callable[[], Iterable[Accept]]) -> dict[int, Enqueued] | None:
+        """Store one large enqueue request atomically while its parts are still being prepared.
+
+        Returns the duplicates by their index in the request, or None, with nothing stored, if the caller must use
+        :meth:`take` instead. A retry calls ``parts`` again.
+        """
         ...
 
     def take_in(self, connection: Any, order: Order[R]) -> R:

@@ -16,7 +16,42 @@ from typing import Any, ParamSpec, TypeVar
 
 P = ParamSpec("P")
 T = TypeVar("T")
-_Item = tuple["Future[Any]", Callable[[], Any]]
+
+
+class _LoopFuture:
+    """Completes an asyncio future from another thread. It has the methods of ``Future`` that the executor calls."""
+
+    __slots__ = ("future",)
+
+    def __init__(self, future: asyncio.Future[Any]) -> None:
+        self.future = future
+
+    def set_running_or_notify_cancel(self) -> bool:
+        return not self.future.cancelled()
+
+    def set_result(self, result: object) -> None:
+        self._in_loop(self.future.set_result, result)
+
+    def set_exception(self, exc: BaseException) -> None:
+        if isinstance(exc, StopIteration):  # an asyncio future rejects it, and would never complete
+            exc = RuntimeError(repr(exc))
+        self._in_loop(self.future.set_exception, exc)
+
+    def cancel(self) -> None:
+        self._in_loop(self.future.cancel, None)
+
+    def _in_loop(self, method: Callable[[Any], object], value: object) -> None:
+        try:
+            self.future.get_loop().call_soon_threadsafe(self._complete, method, value)
+        except RuntimeError:  # the event loop is closed
+            pass
+
+    def _complete(self, method: Callable[[Any], object], value: object) -> None:
+        if not self.future.done():
+            method(value)
+
+
+_Item = tuple["Future[Any] | _LoopFuture", Callable[[], Any]]
 
 
 def start_thread(function: Callable[[], object], name: str) -> threading.Thread:
@@ -53,6 +88,19 @@ class DaemonExecutor(ThreadPoolExecutor):
         Raise :class:`RuntimeError` after :meth:`shutdown`, or if the pool is empty and no thread can be started.
         """
         future: Future[T] = Future()
+        self._put((future, partial(function, *args, **kwargs)))
+        return future
+
+    def start(self, function: Callable[[], T]) -> asyncio.Future[T]:
+        """Schedule ``function`` as :meth:`submit` does, and return a future of the running event loop.
+
+        This costs much less than ``run_in_executor``. Cancelling the future skips a call that is still queued.
+        """
+        future: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self._put((_LoopFuture(future), function))
+        return future
+
+    def _put(self, item: _Item) -> None:
         with self._lock:
             if self._over:
                 raise RuntimeError("cannot schedule new futures after shutdown")
@@ -65,9 +113,8 @@ class DaemonExecutor(ThreadPoolExecutor):
                     if not self._started:
                         raise
                     # An existing thread will run the call, as if the pool were full.
-            # Queue last, so that the call never runs if submit() raises.
-            self._queue.put((future, partial(function, *args, **kwargs)))
-        return future
+            # Queue last, so that the call never runs if this method raises.
+            self._queue.put(item)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
         """Stop accepting calls. Threads exit when their work is finished."""

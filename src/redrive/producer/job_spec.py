@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any, Final, get_args
 
 from redrive.domain import identity
-from redrive.domain.delivery import NewDelivery
+from redrive.domain.delivery import Hold, NewDelivery
 from redrive.domain.envelope import CURRENT, payload_hash
 from redrive.domain.handlers import SWEEP, WEBHOOK
 from redrive.domain.identity import UNIQUE, Key, Unique
@@ -23,6 +23,8 @@ from redrive.domain.values import check_label, check_slug, duration_us, utc_us
 from redrive.errors import InvalidInput, PayloadTooLarge, UnknownHandler
 from redrive.worker.jobs import JobHandler
 
+_JSON: Final = "application/json"
+_NOT_HELD: Final = Hold.NONE
 _DEBOUNCE_PERIODS: Final = 10
 """The default ``max_wait``, as a multiple of ``debounce``."""
 
@@ -68,8 +70,9 @@ def prepare(
 ) -> NewDelivery:
     """Validate a job and build its delivery. ``known`` is its handler, if registered in this application."""
     name = spec.handler
-    names = (name, spec.tenant, spec.scope, spec.destination)
-    (_check_known_names if all(type(text) is str or text is None for text in names) else _check_names)(*names)
+    tenant, scope, destination, key = spec.tenant, spec.scope, spec.destination, spec.key
+    are_strings = type(name) is type(tenant) is type(destination) is str and (scope is None or type(scope) is str)
+    (_check_known_names if are_strings else _check_names)(name, tenant, scope, destination)
     if name == WEBHOOK:
         raise InvalidInput("webhooks are published, not enqueued", param="handler", hint="use publish()")
     if known is None and not allow_unknown:
@@ -90,22 +93,24 @@ def prepare(
             param="payload",
             hint="raise max_payload_bytes, or enqueue a reference to the data",
         )
-    unique = secrets.token_bytes(16) if spec.key is UNIQUE else None
-    key: Key = unique if spec.key is UNIQUE else spec.key
-    delivery = NewDelivery(
-        identity.delivery_id(name, spec.tenant, key),
+    if key is UNIQUE:
+        key = secrets.token_bytes(16)
+    delivery = NewDelivery(  # positional arguments are faster
+        identity.delivery_id(name, tenant, key),
         name,
-        spec.tenant,
-        spec.destination,
+        tenant,
+        destination,
         policy,
-        payload_hash("application/json", body),
+        payload_hash(_JSON, body),
         body,
-        scope=spec.scope,
-        envelope_version=CURRENT if known is None else known.write_version,
-        priority=spec.priority,
-        delay_us=0 if spec.delay is None else duration_us(spec.delay, "delay"),
-        available_at=None if spec.at is None else _at(spec.at, clock),
-        key_text=identity.key_text(key),
+        _JSON,
+        scope,
+        CURRENT if known is None else known.write_version,
+        spec.priority,
+        0 if spec.delay is None else duration_us(spec.delay, "delay"),
+        None if spec.at is None else _at(spec.at, clock),
+        _NOT_HELD,
+        identity.key_text(key),
     )
     if spec.if_pending is not None or spec.debounce is not None or spec.max_wait is not None:
         delivery = _mergeable(spec, delivery)

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import Final
 
 from redrive.domain import identity
 from redrive.domain.delivery import Decided, Enqueued, Matched, NewDelivery, NewEvent, Published
 from redrive.errors import Conflict
 from redrive.ledger.limits.admission import too_much
+
+_CREATED: Final = Decided.CREATED
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,8 +47,15 @@ class Publication:
     deliveries: tuple[str, ...]
 
 
+def created_jobs(deliveries: Sequence[NewDelivery | Enqueued]) -> list[Job]:
+    """Return the results of enqueuing deliveries that are all new."""
+    return [Job(identity.to_text("dlv", one.delivery_id), True, "waiting") for one in deliveries]
+
+
 def jobs_of(items: Sequence[NewDelivery], results: Sequence[Enqueued]) -> list[Job]:
     """Convert ledger results to jobs, or raise :class:`Conflict` or :class:`TooMuchWaiting`."""
+    if all(type(result) is Enqueued and result.decided is _CREATED for result in results):
+        return created_jobs(results)
     conflicts = [item for item, result in zip(items, results, strict=True) if result.decided is Decided.CONFLICT]
     if conflicts:
         first = conflicts[0]

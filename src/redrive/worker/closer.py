@@ -7,6 +7,7 @@ import contextlib
 import logging
 from collections import Counter
 from collections.abc import Callable
+from operator import attrgetter
 from typing import Final
 
 from redrive.domain.delivery import Closed, Closing
@@ -23,6 +24,7 @@ _HURRY_S: Final = 0.1
 """Maximum retry delay in seconds during shutdown."""
 _MOST_LINES: Final = 20
 """Maximum number of attempts logged individually per batch."""
+_KIND: Final = attrgetter("outcome.kind")
 _log = logging.getLogger("redrive.worker")
 _attempts = logging.getLogger("redrive.worker.attempts")
 """INFO log of retries and unsuccessful attempts once they are recorded, and a summary at shutdown."""
@@ -44,7 +46,8 @@ class Closer:
     """A task that writes attempt outcomes to the ledger in order.
 
     While the ledger is busy, full or read-only, outcomes are retried with backoff and :attr:`healthy` is False, which
-    stops the worker from claiming. ``random`` returns a float in [0, 1) for jitter.
+    stops the worker from claiming. ``random`` returns a float in [0, 1) for jitter. ``on_recorded`` is called after
+    each batch.
     """
 
     def __init__(
@@ -53,11 +56,13 @@ class Closer:
         worker: int,
         on_rescheduled: Callable[[], None],
         random: Callable[[], float] = lambda: 0.5,
+        on_recorded: Callable[[], None] = lambda: None,
     ) -> None:
         self._ledger = ledger
         self._worker = worker
         self._on_rescheduled = on_rescheduled
         self._random = random
+        self._on_recorded = on_recorded
         self._pending: list[Closing] = []
         self._postponed: list[Closing] = []
         """Outcomes postponed because another transaction has locked their deliveries."""
@@ -83,9 +88,10 @@ class Closer:
 
     def add(self, closing: Closing) -> None:
         """Queue an outcome."""
+        if not self._pending:
+            self._wake.set()
+            self._settled.clear()
         self._pending.append(closing)
-        self._wake.set()
-        self._settled.clear()
 
     def hurry(self) -> None:
         """Shorten retry delays for shutdown."""
@@ -139,12 +145,13 @@ class Closer:
             self._passed += len(batch)
             self.closed += len(batch) - len(later)
             self._closed_some.set()
+            self._on_recorded()
             if later:
                 left = set(map(id, later))
                 batch = [c for c in batch if id(c) not in left]
             if _attempts.isEnabledFor(logging.INFO):
                 self._tell(batch)
-            if self.hint_always or any(c.outcome.kind not in SUCCESS for c in batch):
+            if self.hint_always or not set(map(_KIND, batch)).issubset(SUCCESS):
                 self._on_rescheduled()
             if not self._pending:
                 self._wake.clear()
@@ -176,7 +183,7 @@ class Closer:
         self._wake.set()
 
     def _tell(self, batch: list[Closing]) -> None:
-        self._ended.update(c.outcome.kind for c in batch)
+        self._ended.update(map(_KIND, batch))
         told = [c for c in batch if c.attempt > 1 or c.outcome.kind not in SUCCESS]
         for c in told[:_MOST_LINES]:
             seen = c.outcome.category if c.outcome.status is None else f"{c.outcome.category}, {c.outcome.status}"
@@ -191,6 +198,8 @@ class Closer:
         hit("execute.after")
         try:
             results = await self._ledger.close_attempts(self._worker, batch)
+            if Closed.LATER not in results:
+                return []
             return [c for c, closed in zip(batch, results, strict=True) if closed is Closed.LATER]
         except Exception as exc:
             if _affects_whole_ledger(exc):

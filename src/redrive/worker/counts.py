@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from bisect import bisect_right
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass
-from itertools import pairwise
+from operator import itemgetter
 from typing import Final, NamedTuple
 
 from redrive.domain.breaker import speaks
 from redrive.domain.delivery import Lease
-from redrive.domain.metrics import ATTEMPT_S, microseconds
+from redrive.domain.metrics import ATTEMPT_S, in_buckets, microseconds
 from redrive.domain.outcome import SUCCESS, WORKER_LOST, Category, Flag, Outcome
 from redrive.domain.worker_report import AgesLeft, DestinationTally, EndTally
 
@@ -85,7 +84,7 @@ class Counts:
             if not destination or (says is None and not throttled):
                 continue
             one = found[destination]
-            last_started_at = max(started for _, started, _ in times)
+            last_started_at = max(map(itemgetter(1), times))
             if says is True:
                 one.succeeded += len(times)
                 one.succeeded_started_at = max(one.succeeded_started_at, last_started_at)
@@ -96,7 +95,7 @@ class Counts:
                 one.refused += len(times)
             if throttled:
                 one.throttled += len(times)
-            one.longest_us = max(one.longest_us, *(took for took, _, _ in times))
+            one.longest_us = max(one.longest_us, max(times)[0])
         return [
             DestinationTally(
                 destination,
@@ -115,17 +114,13 @@ class Counts:
         """Return the aggregated counts and reset them."""
         ends, left = [], []
         for (handler, destination, version, kind, category, *_), (outcome, times) in self._ended.items():
-            took = sorted(duration for duration, _, _ in times)
+            took = sorted(map(itemgetter(0), times))
             seen = len(took) if outcome.flags & Flag.RECEIVER_DUPLICATE else 0
-            ends.append(EndTally(handler, destination, kind, category, len(took), _in_buckets(took), seen, sum(took)))
+            ends.append(
+                EndTally(handler, destination, kind, category, len(took), in_buckets(took, _BOUNDS), seen, sum(took))
+            )
             if outcome.kind in SUCCESS:
                 left.append(AgesLeft(handler, version, [end - start - duration for duration, start, end in times]))
         ends += [EndTally(*whose, WORKER_LOST.kind, WORKER_LOST.category, count) for whose, count in self._lost.items()]
         self._clear()
         return ends, left
-
-
-def _in_buckets(durations: Sequence[int]) -> list[int]:
-    """Count sorted durations into the histogram buckets of ``ATTEMPT_S``."""
-    upto = [0, *(bisect_right(durations, bound) for bound in _BOUNDS), len(durations)]
-    return [above - below for below, above in pairwise(upto)]

@@ -8,8 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from typing import Any, Final
 
 _log = logging.getLogger("redrive.jobs")
@@ -23,14 +22,20 @@ def _database() -> Any:
     return sys.modules.get("django.db") if conf is not None and conf.settings.configured else None
 
 
-@contextmanager
-def fresh_connections() -> Iterator[None]:
+def fresh_connections() -> AbstractContextManager[None]:
     """Close this thread's broken or expired connections before and after a sync handler."""
-    _close_old()
-    try:
-        yield
-    finally:
+    return _FRESH
+
+
+class _FreshConnections:
+    def __enter__(self) -> None:
         _close_old()
+
+    def __exit__(self, *exc: object) -> None:
+        _close_old()
+
+
+_FRESH: Final = _FreshConnections()
 
 
 def _close_old() -> None:

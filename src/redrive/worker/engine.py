@@ -30,6 +30,9 @@ from redrive.worker.slots import Slots
 
 _STUCK_S: Final = 0.25
 """Seconds without a free slot after which spare slots are offered to other destinations."""
+_SMALL_CLAIM: Final = 100
+"""Size below which a claim is not split, because its fixed cost outweighs the overlap."""
+_GATHER_S: Final = 0.002
 LAST_S: Final = 1.0
 """Seconds allowed after the drain timeout for recording outcomes."""
 MOMENT_S: Final = 0.5
@@ -117,6 +120,7 @@ class Worker:
         )
         self.tally = self._slots.tally
         self._stopping = asyncio.Event()
+        self._drained = asyncio.Event()
         self._lease_us = int(settings.lease_s * 1e6)
         self._worker = 0
         self._closer: Closer
@@ -162,7 +166,8 @@ class Worker:
         if worker is None:
             return
         self._worker = worker
-        self._closer = Closer(self._ledger, self._worker, self._mechanism.hint, self._random)
+        # A backlog of outcomes pauses claiming, so recording them has the same effect as freeing a slot.
+        self._closer = Closer(self._ledger, self._worker, self._mechanism.hint, self._random, self._slots.freed.set)
         loop = asyncio.get_running_loop()
         self.burst = Burst(self._ledger, self._routes, linger_s)
 
@@ -241,9 +246,13 @@ class Worker:
                 if is_more_due:
                     self._ask_ahead(len(leases))
                 self._begin(leases)
-                if not (is_more_due or asked.spare):
+                if is_more_due and self._asked is None and not asked.spare:
+                    await self._gather_room()
+                elif not (is_more_due or asked.spare):
                     if not leases and await self._is_over(claimed, until_idle):
                         return
+                    if leases:
+                        await asyncio.sleep(0)  # start the handlers before the query for the next due time
                     await self._mechanism.wait(self._claimable(), SOON_S if until_idle else self._patience())
             except Exception as exc:
                 if self._asked is asked:
@@ -285,8 +294,18 @@ class Worker:
 
         ``beginning`` is the number of claimed deliveries that are about to start.
         """
-        if not (self._solo_turns.is_next or self._stopping.is_set()) and (wanted := self._room(beginning)):
+        if self._solo_turns.is_next or self._stopping.is_set():
+            return
+        if (wanted := self._room(beginning)) >= min(_SMALL_CLAIM, self._settings.slots):
             self._send_claim(wanted, self._claimable())
+
+    async def _gather_room(self) -> None:
+        """Give short attempts a moment to finish, so that a backlog is claimed in full batches."""
+        if self._slots.busy:
+            self._drained.clear()
+            timer = asyncio.get_running_loop().call_later(_GATHER_S, self._drained.set)
+            await self._drained.wait()
+            timer.cancel()
 
     def _send_claim(
         self,
@@ -312,8 +331,7 @@ class Worker:
             self._slots.give_back(leases)
         elif leases:
             self.burst.busy()
-            for lease in leases:
-                self._slots.start(lease)
+            self._slots.start_all(leases)
 
     async def _is_over(self, claimed: Claimed, until_idle: bool) -> bool:
         """Return whether the worker should exit after an empty claim."""
@@ -330,6 +348,7 @@ class Worker:
         self._heartbeat.renew()
 
     def _emptied(self) -> None:
+        self._drained.set()
         if self.burst.bounded:
             self.burst.busy()
             self._mechanism.hint()
@@ -337,7 +356,8 @@ class Worker:
     def _room(self, taken: int = 0) -> int:
         """Return how many more deliveries to claim, given that ``taken`` claimed deliveries are about to start.
 
-        The result is at most the free slots and half of all slots, and is 0 while unrecorded outcomes are backing up.
+        The result is at most the free slots, and is 0 while unrecorded outcomes are backing up. A worker with many
+        slots claims for half of them, so that the next claim overlaps with running this one.
         """
         if not self._heartbeat.healthy:
             return 0  # extend leases first, or the claim could revoke their concurrency permits
@@ -355,7 +375,7 @@ class Worker:
             return 0  # a crash in the next attempt must not lose the previous outcome
         if free <= 0 or closer.backlog > 2 * slots or not closer.healthy:
             return 0
-        return min(free, max(1, slots // 2))
+        return min(free, max(_SMALL_CLAIM, slots // 2))
 
     async def _is_stuck(self) -> bool:
         """Wait briefly for a free slot. Return True if none was freed and nothing else prevents claiming."""

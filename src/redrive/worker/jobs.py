@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from dataclasses import replace
 from datetime import timedelta
-from typing import Any, Final, TypedDict
+from typing import Any, Final, TypedDict, TypeVar
 
 from redrive.domain.delivery import Lease, NewDelivery
 from redrive.domain.envelope import Decoder, Decoders, Undecodable
@@ -50,6 +50,7 @@ from redrive.worker.outcomes import (
 )
 from redrive.worker.threads import Threads
 
+T = TypeVar("T")
 _log = logging.getLogger("redrive.jobs")
 _UNDECODABLE: Final = Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
 _LEASE_GONE: Final = object()
@@ -192,7 +193,10 @@ class JobHandler:
             if not self.is_async:
                 return await self._in_thread(context, payload, guard)
             guard.start()
-            value = await self._within(self.timeout_s, self.function(context, payload))
+            if self.timeout_s is not None:
+                value = await self._within(self.timeout_s, self.function(context, payload))
+            elif (value := await self.function(context, payload)) is not None:
+                value = await _settled(value)
         except _TimedOut:
             return await self._raised(context, TimeoutError(), timed_out=True)
         except (asyncio.CancelledError, KeyboardInterrupt):
@@ -203,14 +207,15 @@ class JobHandler:
             return await self._raised(context, exc)
         if children.pid != pid:
             children.exit_child()
+        if value is None and context._outcome is None:
+            return DELIVERED
         return await self._returned(context, value)
 
     @staticmethod
     async def _within(seconds: float | None, work: Awaitable[Any]) -> Any:
         """Await ``work``, raising :class:`_TimedOut` after ``seconds``. Its own ``TimeoutError`` passes through."""
         if seconds is None:
-            value = await work
-            return value if value is None else await _settled(value)
+            return await _settled(await work)
         try:
             async with asyncio.timeout(seconds) as limit:
                 return await _settled(await work)
@@ -237,27 +242,12 @@ class JobHandler:
             except BaseException as exc:
                 return None, exc
 
+        work = functools.partial(contextvars.copy_context().run, call)
         try:
-            job = self._threads().submit(functools.partial(contextvars.copy_context().run, call))
+            job = self._threads().start(work) if self.timeout_s is None else self._threads().submit(work)
         except Exception as failure:
             return self._not_called(context, failure)
-        future = asyncio.wrap_future(job)
-        left = self.timeout_s
-        try:
-            while not (await asyncio.wait({future}, timeout=left))[0]:
-                assert self.timeout_s is not None
-                # The timeout starts when a thread picks up the job.
-                left = begun[0] + self.timeout_s - time.monotonic() if begun else self.timeout_s
-                if left <= 0:
-                    # A thread cannot be stopped. Recording the outcome now would let a retry run beside it.
-                    guard.occupy(future)
-                    self._threads().replace(job)
-                    await future
-                    return await self._raised(context, TimeoutError(), timed_out=True)
-        except asyncio.CancelledError:
-            job.cancel()
-            raise
-        value, exc = future.result()
+        value, exc = await (job if isinstance(job, asyncio.Future) else self._timed(job, begun, guard))
         if value is _LEASE_GONE:
             return None
         if value is _STOPPED:
@@ -268,6 +258,26 @@ class JobHandler:
             left = None if self.timeout_s is None else begun[0] + self.timeout_s - time.monotonic()
             value = await self._within(left, _settled(value))
         return await self._returned(context, value)
+
+    async def _timed(self, job: Future[T], begun: list[float], guard: LeaseGuard) -> T:
+        """Wait for a thread. If it exceeds the timeout, raise :class:`_TimedOut` once it has returned."""
+        assert self.timeout_s is not None
+        future = asyncio.wrap_future(job)
+        left = self.timeout_s
+        try:
+            while not (await asyncio.wait({future}, timeout=left))[0]:
+                # The timeout starts when a thread picks up the job.
+                left = begun[0] + self.timeout_s - time.monotonic() if begun else self.timeout_s
+                if left <= 0:
+                    # A thread cannot be stopped. Recording the outcome now would let a retry run beside it.
+                    guard.occupy(future)
+                    self._threads().replace(job)
+                    await future
+                    raise _TimedOut
+        except asyncio.CancelledError:
+            job.cancel()
+            raise
+        return future.result()
 
     def _not_called(self, context: Context, exc: BaseException) -> Outcome:
         """Log an internal failure to call the handler, such as running out of threads, and defer the job."""

@@ -13,7 +13,7 @@ from redrive.worker.heartbeat import lease_clock
 
 
 class Running(LeaseGuard):
-    """A lease that occupies a slot, and the progress of its attempt."""
+    """A lease that occupies a slot, and the progress of its attempt. Several attempts may share a ``lock``."""
 
     __slots__ = (
         "_lock",
@@ -30,7 +30,7 @@ class Running(LeaseGuard):
         "valid_until",
     )
 
-    def __init__(self, lease: Lease, valid_until: float) -> None:
+    def __init__(self, lease: Lease, valid_until: float, lock: threading.Lock | None = None) -> None:
         self.lease = lease
         self.seq = lease.seq
         self.fence = lease.fence
@@ -42,7 +42,7 @@ class Running(LeaseGuard):
         """Whether the worker itself cancelled the task."""
         self.occupied: Awaitable[object] | None = None
         self.task: asyncio.Task[None] | None = None
-        self._lock = threading.Lock()
+        self._lock = lock or threading.Lock()
         self._withdrawn = False
 
     def start(self) -> None:

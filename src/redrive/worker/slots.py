@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from typing import Final
 
 from redrive import logs, tracing
@@ -22,7 +22,6 @@ from redrive.domain.outcome import (
     UNCHARGED,
     Flag,
     Outcome,
-    OutcomeKind,
 )
 from redrive.domain.ports import Handler, WorkLedger
 from redrive.errors import RedriveError
@@ -115,8 +114,9 @@ class Slots:
 
     def grant(self, valid_until: float, leases: Sequence[Lease]) -> None:
         """Track newly claimed leases, valid until ``valid_until`` on ``heartbeat.lease_clock``. Thread-safe."""
+        lock = threading.Lock()
         for lease in leases:
-            self._granted[lease.seq, lease.fence] = Running(lease, valid_until)
+            self._granted[lease.seq, lease.fence] = Running(lease, valid_until, lock)
 
     def forget(self) -> None:
         """Discard the unstarted leases of a failed claim."""
@@ -124,18 +124,27 @@ class Slots:
 
     def start(self, lease: Lease) -> None:
         """Start a granted lease, unless it is already running."""
-        key = lease.seq, lease.fence
-        entry = self._granted[key]
-        if key in self.running:
-            pass  # returned again by a claim that recovered leases after a lost response
-        elif self._blocks.stands(lease):
-            self._finish(entry, THROTTLED, 0)
-        else:
-            self.running[key] = entry
-            entry.task = asyncio.get_running_loop().create_task(self._execute(entry))
-            # Use a callback, because a task cancelled before it starts runs none of its own cleanup.
-            entry.task.add_done_callback(partial(self._release, entry))
-        del self._granted[key]
+        self.start_all([lease])
+
+    def start_all(self, leases: Sequence[Lease]) -> None:
+        """Start the granted leases that are not already running."""
+        loop = asyncio.get_running_loop()
+        started: list[Running] = []
+        try:
+            for lease in leases:
+                key = lease.seq, lease.fence
+                entry = self._granted[key]
+                if key in self.running:
+                    pass  # returned again by a claim that recovered leases after a lost response
+                elif self._blocks.stands(lease):
+                    self._finish(entry, THROTTLED, 0)
+                else:
+                    self.running[key] = entry
+                    entry.task = loop.create_task(self._execute(entry))
+                    started.append(entry)
+                del self._granted[key]
+        finally:
+            loop.call_soon(self._release_cancelled, started)
 
     def give_back(self, leases: Sequence[Lease]) -> None:
         """Requeue granted leases that will not be started, without counting an attempt."""
@@ -162,10 +171,16 @@ class Slots:
         if tasks := [entry.task for entry in entries if entry.task is not None]:
             await asyncio.wait(tasks, timeout=within_s)
 
-    def _release(self, entry: Running, task: asyncio.Task[None]) -> None:
-        if task.cancelled() and not entry.dropped and entry.occupied is None:
-            # The task was cancelled externally before it started.
-            self._finish(entry, INTERRUPTED, 0)
+    def _release_cancelled(self, entries: Sequence[Running]) -> None:
+        """Free the slots of tasks that were cancelled before their first step, and so ran none of their own cleanup."""
+        for entry in entries:
+            if entry.task is not None and entry.task.cancelled():
+                if not entry.dropped:
+                    self._finish(entry, INTERRUPTED, 0)
+                self._release(entry)
+
+    def _release(self, entry: Running) -> None:
+        entry.task = None
         self.running.pop((entry.seq, entry.fence), None)
         self.stuck.entries.pop(entry, None)
         self.freed.set()
@@ -178,35 +193,24 @@ class Slots:
         logs.begin(lease)
         begun = time.monotonic()
         try:
-            hit("execute.before")
-            work = self._outcome(entry)
-            outcome = await (work if tracing.active is None else tracing.active.process(lease, work))
-        except KeyboardInterrupt:
-            raise
-        except BaseException as exc:
-            if entry.dropped:
-                # The worker cancelled this task and is responsible for recording any outcome.
-                raise
-            if not entry.withdraw():
-                # SystemExit or an external cancellation fails this attempt but must not stop the others.
-                _log.error("handler %s raised an unexpected exception", lease.handler, exc_info=exc)
-                outcome = replace(RAISED, error=error_name(exc))
-            elif isinstance(exc, asyncio.CancelledError):
-                outcome = INTERRUPTED
-            else:
-                # The handler never started, for example because the ledger is unreachable.
-                known = isinstance(exc, RedriveError)
-                _log.error("handler %s could not start: %s", lease.handler, exc, exc_info=None if known else exc)
-                outcome = replace(OWN_FAULT, error=error_name(exc))
-        if outcome is not None:
-            # Withdrawing also prevents a queued thread from starting the handler.
-            if outcome.kind in UNCHARGED and not entry.withdraw() and entry.started:
-                _log.error("handler %s reported %s after starting; the attempt counts", lease.handler, outcome.kind)
-                outcome = RAISED
-            self._finish(entry, outcome, int((time.monotonic() - begun) * 1e6))
-        # Remove the entry only after queueing its outcome, so that the heartbeat always finds the lease.
-        self.running.pop((lease.seq, lease.fence), None)
-        self.stuck.entries.pop(entry, None)
+            try:
+                hit("execute.before")
+                work = self._outcome(entry)
+                outcome = await (work if tracing.active is None else tracing.active.process(lease, work))
+            except BaseException as exc:
+                # If the worker cancelled this task, it is responsible for recording any outcome.
+                if entry.dropped or isinstance(exc, KeyboardInterrupt):
+                    raise
+                outcome = _after_error(entry, exc)
+            if outcome is not None:
+                # Withdrawing also prevents a queued thread from starting the handler.
+                if outcome.kind in UNCHARGED and not entry.withdraw() and entry.started:
+                    _log.error("handler %s reported %s after starting; the attempt counts", lease.handler, outcome.kind)
+                    outcome = RAISED
+                self._finish(entry, outcome, int((time.monotonic() - begun) * 1e6))
+        finally:
+            # Remove the entry only after queueing its outcome, so that the heartbeat always finds the lease.
+            self._release(entry)
 
     async def _outcome(self, entry: Running) -> Outcome | None:
         lease = entry.lease
@@ -246,9 +250,11 @@ class Slots:
         self.tally.ended(lease, outcome, duration_us)
         if outcome.flags._value_ & _CLOSED:  # the raw value avoids slow Flag operations
             return  # the handler has already recorded the outcome
-        if outcome.kind is OutcomeKind.RETRYABLE and self._blocks.learn(lease, outcome):
-            self._throttle(entry)
-        u = 0.0 if outcome.kind in SUCCESS else self._random()
+        u = 0.0
+        if outcome.kind not in SUCCESS:
+            if self._blocks.learn(lease, outcome):
+                self._throttle(entry)
+            u = self._random()
         self._close(Closing.of(lease, outcome, u, duration_us))
 
     def _throttle(self, told: Running) -> None:
@@ -257,3 +263,17 @@ class Slots:
             if other is not told and self._blocks.together(told.lease, other.lease) and other.withdraw():
                 other.drop()
                 self._finish(other, THROTTLED, 0)
+
+
+def _after_error(entry: Running, exc: BaseException) -> Outcome:
+    """Return the outcome of an attempt whose task raised instead of returning one."""
+    handler = entry.lease.handler
+    if not entry.withdraw():
+        # SystemExit or an external cancellation fails this attempt but must not stop the others.
+        _log.error("handler %s raised an unexpected exception", handler, exc_info=exc)
+        return replace(RAISED, error=error_name(exc))
+    if isinstance(exc, asyncio.CancelledError):
+        return INTERRUPTED
+    # The handler never started, for example because the ledger is unreachable.
+    _log.error("handler %s could not start: %s", handler, exc, exc_info=None if isinstance(exc, RedriveError) else exc)
+    return replace(OWN_FAULT, error=error_name(exc))

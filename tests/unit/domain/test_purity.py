@@ -32,6 +32,7 @@ WHOLE = {
 }
 WHOLE |= {"typing"}
 PARTS = {
+    "bisect": {"bisect_right"},
     "datetime": {"UTC", "date", "datetime", "time", "timedelta", "timezone", "tzinfo"},
     "functools": {"lru_cache"},
     "uuid": {"UUID"},

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
+from itertools import product
 from typing import Final, NamedTuple
 
 
@@ -35,5 +36,11 @@ def subscribed(group: Hashable, notify: Callable[[Committed], None]) -> Iterator
 
 def announce(letter: Committed) -> None:
     """Notify the subscribers. Call this after the commit."""
-    for notify in dict(_subscribers.copy()).values():
-        notify(letter)
+    announce_all([letter])
+
+
+def announce_all(letters: Iterable[Committed]) -> None:
+    """Notify the subscribers of several dead letters. Without subscribers, ``letters`` is not consumed."""
+    if subscribers := dict(_subscribers.copy()).values():
+        for letter, notify in product(letters, subscribers):
+            notify(letter)

@@ -35,6 +35,11 @@ class Deaths:
         elif count == MOST + 1:
             _log.warning("more than %d dead letters in a minute; for totals, run: redrive dead count", MOST)
 
+    @property
+    def is_silent(self) -> bool:
+        """Whether this minute's limit has been reached."""
+        return self._count > MOST and time.monotonic() - self._since < 60
+
 
 DEATHS: Final = Deaths()
 """The process-wide dead-letter logger."""

@@ -8,7 +8,7 @@ and that outcome goes through :func:`redrive.ledger.lifecycle.close.close_one`.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from operator import itemgetter
 from typing import Final, NamedTuple
 
@@ -16,7 +16,7 @@ from redrive.domain.decide import decide
 from redrive.domain.delivery import Cause, Closing, Disposition, Standing
 from redrive.domain.gates import blocks
 from redrive.domain.outcome import Flag, OutcomeKind
-from redrive.ledger.lifecycle.dead_letter_feed import Committed, announce
+from redrive.ledger.lifecycle.dead_letter_feed import Committed, announce_all
 from redrive.ledger.lifecycle.dead_letter_log import DEATHS
 from redrive.ledger.tables import policies
 
@@ -77,11 +77,13 @@ def batches(closings: Sequence[Closing]) -> dict[Verdict, list[Failure]]:
     return {Verdict._make(verdict): members for verdict, members in groups.items()}
 
 
-def report_dead_letters(closings: Iterable[Closing], cause: str, now: int) -> None:
+def report_dead_letters(closings: Sequence[Closing], cause: str, now: int) -> None:
     """Log and announce the dead letters of a committed batch."""
     for closing in closings:
+        if DEATHS.is_silent:
+            break
         assert closing.lease is not None
         category, error = closing.outcome.category, closing.outcome.error
         last = category if error is None else f"{category} ({error})"
         DEATHS.tell(closing.delivery_id, closing.lease.handler, cause, last)
-        announce(Committed(closing.delivery_id, closing.generation, now))
+    announce_all(Committed(closing.delivery_id, closing.generation, now) for closing in closings)

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from operator import attrgetter
+from typing import Final
 
 from redrive.domain.delivery import Lease
 from redrive.domain.ports import Wants
 
 Route = tuple[str, int]
 """A handler and an envelope version."""
+_ROUTE: Final = attrgetter("handler", "envelope_version")
 
 
 class Rota:
@@ -32,7 +35,7 @@ class Rota:
 
     def served(self, order: Sequence[Route], wants: Wants, leases: Sequence[Lease]) -> None:
         """Remember the first handler version in ``order`` that had work, so that the next claim starts after it."""
-        found = {(lease.handler, lease.envelope_version) for lease in leases}
+        found = set(map(_ROUTE, leases))
         for route in order:
             if route in found:
                 self._served[_kind(wants)] = route

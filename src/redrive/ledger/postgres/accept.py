@@ -3,18 +3,21 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
-from itertools import accumulate
+from itertools import accumulate, groupby, starmap
+from operator import attrgetter
 from typing import Any, Final, TypeVar, cast
 
 from redrive.domain import identity
 from redrive.domain.delivery import Decided, Enqueued, Matched, NewDelivery, NewEvent, Published
+from redrive.domain.pending import Merge
 from redrive.domain.policy import Policy
 from redrive.ledger.base import Accept, MergingAccept, Order, Publish
 from redrive.ledger.lifecycle.merge import accept_merging
 from redrive.ledger.limits.admission import ENGINES_PATH, refusal_of
 from redrive.ledger.postgres.statements import array
+from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Params, Row, Tx
 
@@ -26,7 +29,13 @@ BRIEF: Final = 4
 """Mode flag to wait at most 50 ms for a lock. On timeout nothing is inserted and the SQLSTATE is ``55P03``."""
 PATIENT: Final = 8
 """Mode flag to wait at most 1 s for a lock."""
-_route = lru_cache(maxsize=4096)(identity.route_of)
+_POLICY: Final = attrgetter("policy")
+_KIND: Final = attrgetter(
+    *("handler", "tenant", "scope", "destination", "content_type", "envelope_version", "policy", "priority", "hold"),
+    *("delay_us", "available_at", "parent", "merge", "budget"),
+)
+"""The attributes that many deliveries of a batch share, in the order of the parameters of :func:`_kind`."""
+_CREATED: Final = Decided.CREATED
 _flow = lru_cache(maxsize=16384)(identity.flow_of)
 _share = lru_cache(maxsize=16384)(identity.share_of)
 
@@ -44,14 +53,17 @@ def size(order: Order[Any]) -> int:
 def keys_of(order: Order[Any]) -> Iterator[bytes]:
     """Return a request's delivery or event IDs. Requests that share an ID must not share a statement."""
     if isinstance(order, Accept):
-        return (item.delivery_id for item in order.items)
+        return map(attrgetter("delivery_id"), order.items)
     assert isinstance(order, Publish)
     return (event.event_id for event in order.events)
 
 
 def policies_of(order: Order[Any]) -> dict[int, str]:
     """Return the retry policies of a request's deliveries, keyed by version."""
-    return dict({_policy_row(item.policy) for item in order.items}) if isinstance(order, Accept) else {}
+    if not isinstance(order, Accept):
+        return {}
+    policies = list(map(_POLICY, order.items))
+    return dict(map(_policy_row, dict(zip(map(id, policies), policies, strict=True)).values()))  # hashing is slow
 
 
 def refused(results: Sequence[Enqueued | Published]) -> bool:
@@ -93,8 +105,21 @@ def accept_each(tx: Tx, environment: str, items: Sequence[NewDelivery], path: st
     return [_enqueued(item, row) for item, row in zip(items, rows, strict=True)]
 
 
+def send(tx: PsycopgTx, environment: str, order: Accept, mode: int) -> Callable[[], dict[int, Enqueued]]:
+    """Send a request in pipeline mode, with its policies.
+
+    Return a function that reads the results of the items that were not created, by index.
+    """
+    items = order.items
+    params = _accept_params(environment, items, [1] * len(items), order.path, order.producer, mode, policies_of(order))
+    rows = tx.later(sql("accept_part"), params)
+    return lambda: {row[0] - 1: _enqueued(items[row[0] - 1], row) for row in rows()}
+
+
 def _enqueued(item: NewDelivery, row: Row) -> Enqueued:
     _, seq, decided, info, state = row
+    if decided == "created":
+        return tuple.__new__(Enqueued, (seq, item.delivery_id, _CREATED, None))  # twice as fast as the constructor
     result = Enqueued(seq, item.delivery_id, Decided(decided), refusal_of(info))
     return Matched.of(result, state=state) if result.decided is Decided.DUPLICATE else result
 
@@ -122,32 +147,13 @@ def _accept_params(
     policies: dict[int, str],
 ) -> Params:
     kinds: dict[tuple[Any, ...], int] = {}
-    kind = [
-        kinds.setdefault(
-            (
-                item.handler,
-                item.tenant,
-                item.scope,
-                item.destination,
-                item.content_type,
-                item.envelope_version,
-                item.policy,
-                item.priority,
-                item.hold,
-                item.delay_us,
-                item.available_at,
-                item.parent,
-                item.merge and item.merge.mode,
-                item.budget,
-            ),
-            len(kinds) + 1,
-        )
-        for item in items
-    ]
+    kind: list[int] = []
+    for shared, run in groupby(items, _KIND):  # comparing neighbours is faster than hashing each policy
+        kind += [kinds.setdefault(shared, len(kinds) + 1)] * len(list(run))
     payloads = [item.payload or b"" for item in items]
     return (
         environment,
-        json.dumps([_kind(*fields) for fields in kinds]),
+        f"[{','.join(starmap(_kind, kinds))}]",
         array(kind),
         array(calls),
         json.dumps([item.key_text for item in items]),
@@ -163,6 +169,7 @@ def _accept_params(
     )
 
 
+@lru_cache(maxsize=1024)
 def _kind(
     handler: str,
     tenant: str,
@@ -176,18 +183,19 @@ def _kind(
     delay: int,
     due: int | None,
     parent: bytes | None,
-    if_pending: str | None,
+    merge: Merge | None,
     budget: tuple[int, int] | None,
-) -> dict[str, Any]:
+) -> str:
+    """Encode one entry of the ``kinds`` parameter as JSON."""
     attempts, deadline = budget or (policy.max_attempts, None)
-    return {
+    kind = {
         "handler": handler,
         "tenant": tenant,
         "scope": scope,
         "destination": destination,
         "content_type": content_type,
         "envelope_version": envelope_version,
-        "route": _route(handler, envelope_version),
+        "route": identity.route_of(handler, envelope_version),
         "flow": _flow(handler, envelope_version, destination, tenant),
         "share": _share(tenant),
         "priority": priority,
@@ -199,8 +207,9 @@ def _kind(
         "delay": delay,
         "deadline": deadline,
         "parent": parent and parent.hex(),
-        "if_pending": if_pending,
+        "if_pending": merge and merge.mode,
     }
+    return json.dumps(kind)
 
 
 def _publish(tx: Tx, environment: str, orders: Sequence[Publish], mode: int) -> list[list[Published]]:

@@ -14,7 +14,6 @@ from redrive.errors import LedgerError, LedgerReadOnly
 from redrive.ledger.base import Order
 from redrive.ledger.postgres import accept
 from redrive.ledger.postgres.connect import lost, state_of
-from redrive.ledger.postgres.connections import Connections
 from redrive.ledger.postgres.notify import Notifier
 from redrive.ledger.postgres.transact import PATIENCE_S, Transactions, backoff
 from redrive.ledger.postgres.tx import PostgresTx
@@ -56,18 +55,10 @@ class OrderWriter:
         self._transactions = transactions
         self._notifier = notifier
         self._stamped = stamped
-        self._connections = Connections(transactions.url, 2)
+        self._connections = transactions.connections
         self._stored: set[int] = set()
         self._uncounted: Counter[str] = Counter()
         self._lock = threading.Lock()
-
-    def expire_connections(self, idle_s: float) -> None:
-        """Close the connections that have been unused for ``idle_s`` seconds."""
-        self._connections.expire_connections(idle_s)
-
-    def close(self) -> None:
-        """Close the connection."""
-        self._connections.close()
 
     def stored(self, policies: Iterable[int]) -> bool:
         """Return whether these policy versions are known to be stored."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from operator import attrgetter
 from typing import Final
 
 from redrive.domain.delivery import AFTER_SUCCESS, Closed, Closing
@@ -15,6 +16,7 @@ from redrive.ledger.postgres.tx import PostgresTx
 from redrive.ledger.statements import sql, steady
 
 _DUPLICATE: Final = Flag.RECEIVER_DUPLICATE.value
+_SUCCESS_COLUMNS: Final = attrgetter("seq", "fence", "generation", "attempt", "started_at", "deferrals", "duration_us")
 Group = tuple[OutcomeKind, str, int | None, int]
 
 
@@ -24,31 +26,29 @@ def successes(closings: Sequence[Closing]) -> dict[Group, list[Closing]]:
     If a delivery appears more than once in ``closings``, only its first entry is considered.
     """
     groups: dict[Group, list[Closing]] = {}
-    seen: set[int] = set()
-    for c in closings:
-        if c.seq in seen:
-            continue
-        seen.add(c.seq)
-        o = c.outcome
-        if o.kind in SUCCESS and o.excerpt is None and not o.flags._value_ & _DUPLICATE:
-            groups.setdefault((o.kind, o.category, o.status, int(o.flags)), []).append(c)
-    for members in groups.values():
-        members.sort(key=lambda c: c.seq)
+    first = {c.seq: c for c in reversed(closings)}
+    outcome, members = None, []
+    for c in map(first.__getitem__, sorted(first)):
+        if c.outcome is not outcome:  # most attempts share one object
+            outcome = c.outcome
+            is_plain = outcome.kind in SUCCESS and outcome.excerpt is None and not outcome.flags._value_ & _DUPLICATE
+            group = (outcome.kind, outcome.category, outcome.status, outcome.flags._value_)
+            members = groups.setdefault(group, []) if is_plain else []
+        members.append(c)
     return groups
 
 
 def close_group(tx: PostgresTx, worker: int, group: Group, closings: Sequence[Closing]) -> set[tuple[int, int]]:
     """Record one group of successes whose leases are still valid. Return the ``(seq, fence)`` pairs recorded."""
     kind, category, status, flags = group
-    ends = [(c.seq, c.fence, c.generation, c.attempt, c.started_at, c.deferrals, c.duration_us) for c in closings]
-    arrays = [array(column) for column in zip(*ends, strict=True)]
+    columns = list(zip(*map(_SUCCESS_COLUMNS, closings), strict=True))
     ((done,),) = tx.rows(
         sql("close_successes"),
-        (worker, *arrays, str(kind), str(category), status, flags, int(AFTER_SUCCESS[kind])),
+        (worker, *map(array, columns), str(kind), str(category), status, flags, int(AFTER_SUCCESS[kind])),
     )
-    if len(done) == len(ends):
+    if len(done) == len(closings):
         store_results(tx, closings)
-        return {end[:2] for end in ends}
+        return set(zip(columns[0], columns[1], strict=True))
     closed = set(done)
     store_results(tx, (c for c in closings if c.seq in closed))
     return {(c.seq, c.fence) for c in closings if c.seq in closed}

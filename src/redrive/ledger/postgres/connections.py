@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import queue
+import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
 
 from redrive.errors import LedgerBusy, LedgerError
 from redrive.ledger.postgres.connect import PostgresUrl, connect, lost, refusal, translate
@@ -19,8 +21,12 @@ if TYPE_CHECKING:
     import psycopg
 
 T = TypeVar("T")
-
-
+BUSY_REQUESTS: Final = 20
+"""Requests within one second that make a process busy. An idle worker makes about three."""
+BUSY_S: Final = 30.0
+"""Seconds for which a process stays busy, and keeps its additional connections."""
+SHARE_S: Final = 0.02
+"""Seconds that a request of a quiet process waits for the shared connection before it opens another."""
 PLANS_S: Final = 30.0
 """Seconds after which a session discards its cached query plans, which go stale as tables change size."""
 PLAN_LOOK_S: Final = 1.0
@@ -54,15 +60,45 @@ class QueryPlans:
             self._made, self._mode = now, mode
 
 
+class Session(NamedTuple):
+    """A connection and the state of its cached plans."""
+
+    conn: psycopg.Connection[Any]
+    plans: QueryPlans
+
+
+class Lender(Protocol):
+    """The owner of a connection that stays open anyway, and that others may use."""
+
+    @property
+    def connected(self) -> bool:
+        """Whether the connection is open."""
+
+    def lend(self, within_s: float) -> Session | None:
+        """Return the connection for exclusive use, or None if it is closed or stays in use for ``within_s`` seconds."""
+
+    def take_back(self) -> None:
+        """End a loan. The borrower has closed the connection if it is unusable."""
+
+
 class Connections:
-    """A connection pool that connects on demand, keeps up to ``keep`` idle connections and drops broken ones."""
+    """A connection pool that connects on demand, keeps up to ``keep`` idle connections and drops broken ones.
+
+    While the process is quiet, its threads take turns on one connection, which is the ``lender``'s if there is one. It
+    counts as busy after a burst of requests, or when a request has waited ``SHARE_S`` for its turn.
+    """
 
     def __init__(self, url: PostgresUrl, keep: int) -> None:
         self._url = url
         self._keep = keep
-        self._idle: queue.LifoQueue[tuple[psycopg.Connection[Any], QueryPlans, float]] = queue.LifoQueue()
-        """Idle connections, each with the time of its last use."""
+        self._idle: list[tuple[Session, float]] = []
+        """Idle connections, each with the time of its last use. The most recent is last."""
+        self._in_use = 0
+        self._changed = threading.Condition(threading.Lock())
+        self._requests: deque[float] = deque([float("-inf")], BUSY_REQUESTS)
+        self._busy_until = 0.0
         self._closed = False
+        self.lender: Lender | None = None
 
     @contextlib.contextmanager
     def use(self, *, fresh: bool = False) -> Iterator[psycopg.Connection[Any]]:
@@ -73,56 +109,79 @@ class Connections:
         """
         if self._closed:
             raise LedgerError("the ledger is closed")
-        conn, plans = (None, None) if fresh else self._kept()
-        if conn is None or plans is None:
-            conn, plans = connect(self._url), QueryPlans(self._url.schema)
+        lender = None if fresh else self._lender_if_quiet()
+        borrowed = None if lender is None else self._borrow(lender)
+        conn, plans = session = borrowed or self._acquire(fresh=fresh)
         try:
-            if not self._url.pooled:  # plans are not cached behind a pooler
+            if not self._url.pooled:  # a pooler does not keep session settings
                 plans.refresh(conn)
             yield conn
         except BaseException as exc:
             if lost(exc) or conn.broken or not isinstance(exc, Exception) or not _clean(conn):
                 conn.close()
-            self._give_back(conn, plans)
             error = translate(exc, self._url.where) or refusal(exc, self._url.where)
             if error is None:
                 raise
             raise error from exc
-        self._give_back(conn, plans)
+        finally:
+            if lender is None or borrowed is None:
+                self._release(session)
+            else:
+                lender.take_back()
 
-    def _kept(self) -> tuple[psycopg.Connection[Any] | None, QueryPlans | None]:
-        while True:
-            try:
-                conn, plans, _ = self._idle.get_nowait()
-            except queue.Empty:
-                return None, None
-            if not conn.broken:
-                return conn, plans
-            conn.close()
+    def _lender_if_quiet(self) -> Lender | None:
+        """Count a request, and return the lender if the request should use its connection."""
+        now, lender = time.monotonic(), self.lender
+        self._requests.append(now)
+        if now - self._requests[0] < 1.0:
+            self._busy_until = now + BUSY_S
+        return lender if now >= self._busy_until and lender is not None and lender.connected else None
 
-    def _give_back(self, conn: psycopg.Connection[Any], plans: QueryPlans) -> None:
-        if conn.closed:
-            return
-        if self._closed or self._idle.qsize() >= self._keep:
-            conn.close()
-        else:
-            self._idle.put((conn, plans, time.monotonic()))
+    def _borrow(self, lender: Lender) -> Session | None:
+        self.expire_connections(0.0)
+        session = lender.lend(SHARE_S)
+        if session is None and lender.connected:
+            self._busy_until = time.monotonic() + BUSY_S
+        return session
+
+    def _acquire(self, *, fresh: bool) -> Session:
+        with self._changed:
+            may_wait = not fresh and self._in_use > 0 and time.monotonic() >= self._busy_until
+            if may_wait and not self._changed.wait_for(lambda: self._idle, SHARE_S):
+                self._busy_until = time.monotonic() + BUSY_S
+            self._in_use += 1
+            if self._idle and not fresh:
+                return self._idle.pop()[0]
+        try:
+            return Session(connect(self._url), QueryPlans(self._url.schema))
+        except BaseException:
+            self._release(None)
+            raise
+
+    def _release(self, session: Session | None) -> None:
+        now = time.monotonic()
+        with self._changed:
+            self._in_use -= 1
+            if session is not None and not session.conn.closed:
+                self._idle.append((session, now))
+                self._changed.notify()
+            self._trim(0 if self._closed else self._keep if now < self._busy_until else 1, now - BUSY_S)
+
+    def _trim(self, keep: int, used_by: float) -> None:
+        """Close idle connections beyond the newest ``keep``, and those last used by the time ``used_by``."""
+        idle = self._idle
+        while idle and (len(idle) > keep or idle[0][1] <= used_by):
+            idle.pop(0)[0].conn.close()
 
     def expire_connections(self, idle_s: float) -> None:
         """Close the connections that have been unused for ``idle_s`` seconds."""
-        with self._idle.mutex:
-            idle = self._idle.queue
-            while idle and idle[0][2] <= time.monotonic() - idle_s:
-                idle.pop(0)[0].close()
+        with self._changed:
+            self._trim(self._keep, time.monotonic() - idle_s)
 
     def close(self) -> None:
         """Close idle connections now, and borrowed connections when they are returned."""
         self._closed = True
-        while True:
-            try:
-                self._idle.get_nowait()[0].close()
-            except queue.Empty:
-                return
+        self.expire_connections(0.0)
 
 
 def _clean(conn: psycopg.Connection[Any]) -> bool:
@@ -136,10 +195,11 @@ def _clean(conn: psycopg.Connection[Any]) -> bool:
 
 
 class Dedicated:
-    """One thread with one connection, for work that must not wait behind other work."""
+    """A thread for work that must not wait behind other work. It has its own connection unless given ``shared``."""
 
-    def __init__(self, url: PostgresUrl, name: str) -> None:
-        self._connections = Connections(url, 1)
+    def __init__(self, url: PostgresUrl, name: str, shared: Connections | None = None) -> None:
+        self._connections = shared or Connections(url, 1)
+        self._is_shared = shared is not None
         self._threads = DaemonExecutor(1, f"redrive-{name}")
         self._closed = False
 
@@ -170,7 +230,7 @@ class Dedicated:
     def start(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> asyncio.Future[T]:
         """Schedule ``work`` as :meth:`run` does, and return its future."""
         with self._refusing():
-            return asyncio.get_running_loop().run_in_executor(self._threads, self._do, work)
+            return self._threads.start(partial(self._do, work))
 
     def call(self, work: Callable[[psycopg.Connection[Any], bool], T]) -> T:
         """Schedule ``work`` as :meth:`run` does, and block until it finishes."""
@@ -189,10 +249,11 @@ class Dedicated:
             raise LedgerBusy(f"could not start a thread to query the ledger: {exc}", hint="try again") from None
 
     def close(self) -> None:
-        """Finish queued work and close the connection."""
+        """Finish queued work, and close the connection unless it is shared."""
         self._closed = True
         self._threads.shutdown(wait=True)
-        self._connections.close()
+        if not self._is_shared:
+            self._connections.close()
 
     def expire_connections(self, idle_s: float) -> None:
         """Close the connections that have been unused for ``idle_s`` seconds."""

@@ -1,15 +1,15 @@
-"""Claims, outcomes and heartbeats, each with a dedicated connection and thread."""
+"""Claims, outcomes and heartbeats, each with its own thread."""
 
 from __future__ import annotations
 
 import json
 import time
 from collections.abc import Callable, Sequence
-from functools import lru_cache
+from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from redrive.domain import identity
-from redrive.domain.delivery import Closed, Closing, Lease
+from redrive.domain.delivery import Closed, Closing, Lease, leases_of
 from redrive.domain.ports import Claimed, Extended, Granted, Wants, unheard
 from redrive.ledger.lifecycle import failure_batches
 from redrive.ledger.lifecycle.cancelled_claims import Leftovers
@@ -33,7 +33,9 @@ LOOKS: Final = 5
 LOOK_AGAIN_S: Final = 0.04
 """Seconds between tries to record a locked delivery's outcome. After ``LOOKS`` tries, the worker retries later."""
 LOCK_NOT_AVAILABLE: Final = "55P03"
-_route = lru_cache(maxsize=4096)(identity.route_of)
+_LEASE_COLUMNS: Final = itemgetter(slice(23))
+_RESULT: Final = attrgetter("outcome.result")
+_STARTED_AT: Final = itemgetter(11)
 
 
 class HotPath:
@@ -43,9 +45,11 @@ class HotPath:
         self._url = url = transactions.url
         self._observe = transactions.observe
         self._statement = transactions.statement
-        self._claims = Dedicated(url, "claim")
-        self._closes = Dedicated(url, "close")
+        self._claims = Dedicated(url, "claim", transactions.connections)
+        self._closes = Dedicated(url, "close", transactions.connections)
         self._beats = Dedicated(url, "beat")
+        """Keeps a connection while leases are held, so that a server without free connections cannot expire them."""
+        self._idle_beats = Dedicated(url, "beat", transactions.connections)
         self._seen: dict[int, int] = {}
         """The latest ``started_at`` that each of this process's workers was given."""
         self._unsure: set[int] = set()
@@ -57,13 +61,12 @@ class HotPath:
 
     def expire_connections(self, idle_s: float) -> None:
         """Close the connections that have been unused for ``idle_s`` seconds."""
-        for connection in (self._claims, self._closes, self._beats):
-            connection.expire_connections(idle_s)
+        self._beats.expire_connections(idle_s)
 
     def close(self) -> None:
         """Finish queued work and close the connections."""
-        for connection in (self._claims, self._closes, self._beats):
-            connection.close()
+        for thread in (self._claims, self._closes, self._beats, self._idle_beats):
+            thread.close()
 
     async def claim(
         self,
@@ -78,9 +81,9 @@ class HotPath:
     ) -> Claimed:
         if sum(wants) <= 0 or not routes:
             return Claimed([], [])
-        turns = self._turns.setdefault(worker, Turns())
+        turns = self._turns.get(worker) or self._turns.setdefault(worker, Turns())
         order = turns.rota.order(routes, wants)
-        numbers = [_route(*route) for route in order]
+        numbers = [identity.route_of(*route) for route in order]
         query, left_out = ("reserve_without", (json.dumps(without),)) if without else ("reserve", ())
 
         def claim(conn: psycopg.Connection[Any], again: bool) -> Claimed:
@@ -89,7 +92,7 @@ class HotPath:
             if unsure:
                 self._await_lost_claim(conn, worker)
             self._unsure.add(worker)
-            self._claimers[worker] = conn.info.backend_pid
+            self._claimers[worker] = conn.pgconn.backend_pid
             params = (worker, array(numbers), *wants, lease_us, since, unsure, solo, *turns.params(numbers, sum(wants)))
             rows = self._statement(conn, "reserve", lambda tx: tx.rows(sql(query), (*params, *left_out)))
             self._unsure.discard(worker)
@@ -97,9 +100,9 @@ class HotPath:
             info = read(rows.pop()[-1]) if rows and rows[-1][0] is None else None
             if rows:
                 # The last row may not be the newest: a lease subject to a limit starts once that limit is locked.
-                self._seen[worker] = newest = max(since, *(row[11] for row in rows))
+                self._seen[worker] = newest = max(since, *map(_STARTED_AT, rows))
                 self._observe(newest)
-            leases = [Lease._make(row[:23]) for row in rows]
+            leases = leases_of(map(_LEASE_COLUMNS, rows))
             granted(leases)
             turns.rota.served(order, wants, leases)
             dwells = [row[11] - row[23] for row in rows]
@@ -141,8 +144,9 @@ class HotPath:
             done: set[tuple[int, int]] = set()
             for group, members in closing.successes(closings).items():
                 done |= self._close_group(conn, worker, group, members)
-            for verdict, failures in failure_batches.batches(closings).items():
-                done |= self._close_failures(conn, worker, verdict, failures)
+            if len(done) < len(closings):
+                for verdict, failures in failure_batches.batches(closings).items():
+                    done |= self._close_failures(conn, worker, verdict, failures)
             if len(done) == len(closings):
                 return [Closed.APPLIED] * len(closings)
             results = []
@@ -166,7 +170,7 @@ class HotPath:
     def _close_group(
         self, conn: psycopg.Connection[Any], worker: int, group: closing.Group, members: Sequence[Closing]
     ) -> set[tuple[int, int]]:
-        has_results = any(c.outcome.result for c in members)  # they need a second statement in the same transaction
+        has_results = any(map(_RESULT, members))  # they need a second statement in the same transaction
         try:
             return self._statement(
                 conn, "close", lambda tx: closing.close_group(tx, worker, group, members), framed=has_results
@@ -200,10 +204,16 @@ class HotPath:
             return self._statement(conn, "close", work, framed=True)
 
     async def extend(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> set[int]:
-        return (await self._beats.run(self._extending(worker, leases, lease_us))).lost
+        return (await self._beats_for(leases).run(self._extending(worker, leases, lease_us))).lost
 
     def extend_sync(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> Extended:
-        return self._beats.call(self._extending(worker, leases, lease_us))
+        return self._beats_for(leases).call(self._extending(worker, leases, lease_us))
+
+    def _beats_for(self, leases: Sequence[tuple[int, int]]) -> Dedicated:
+        if leases:
+            return self._beats
+        self._beats.expire_connections(0.0)
+        return self._idle_beats
 
     def _extending(
         self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int

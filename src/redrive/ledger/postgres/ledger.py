@@ -17,7 +17,7 @@ from redrive.domain.policy import Policy
 from redrive.domain.ports import LIVE_US, Claimed, Extended, Grant, Granted, Reaped, Wants, at_once, unheard
 from redrive.domain.worker_report import WorkerReport
 from redrive.errors import EnvironmentMismatch, InvalidInput, LedgerError
-from redrive.ledger.base import MergingAccept, Order
+from redrive.ledger.base import Accept, MergingAccept, Order
 from redrive.ledger.lifecycle import reap as reaping
 from redrive.ledger.lifecycle import worker_report as reporting
 from redrive.ledger.limits.admission import ENGINES_PATH
@@ -29,6 +29,7 @@ from redrive.ledger.postgres.connect import PostgresUrl, connect, leave_to_paren
 from redrive.ledger.postgres.hot_path import HotPath
 from redrive.ledger.postgres.migrate import check
 from redrive.ledger.postgres.notify import Notifier
+from redrive.ledger.postgres.pipelined import NeedsOneStatement, accept_parts
 from redrive.ledger.postgres.polling import Looks
 from redrive.ledger.postgres.transact import KEPT, Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
@@ -46,8 +47,8 @@ _HINTS: Final = frozenset({"enqueue", "operator"})
 class PostgresLedger:
     """A ledger in a PostgreSQL schema. Implements ``redrive.ledger.base.Ledger``.
 
-    Claims, outcomes and heartbeats each have a connection and thread, so they never wait for each other. After an
-    initial schema check, connections open on demand. ``clock`` (UTC microseconds) is for tests.
+    Claims, outcomes and heartbeats each have a thread, so they do not queue behind each other. After an initial schema
+    check, connections open on demand. ``clock`` (UTC microseconds) is for tests.
     """
 
     def __init__(self, url: str, environment: str, clock: Callable[[], int] | None = None) -> None:
@@ -107,12 +108,11 @@ class PostgresLedger:
         self._notifier.close()
         self._hot_path.close()
         self._threads.shutdown(wait=True)
-        self._orders.close()
         self._transactions.close()
 
     def expire_connections(self, idle_s: float) -> None:
         self._notifier.close_idle()
-        for owner in (self._hot_path, self._orders, self._transactions):
+        for owner in (self._hot_path, self._transactions):
             owner.expire_connections(idle_s)
 
     # Enqueueing and publishing.
@@ -127,6 +127,21 @@ class PostgresLedger:
             # Waiting for another producer's key must not occupy the threads that a worker in this process needs.
             return cast("R", await asyncio.shield(asyncio.to_thread(self._take_alone, order, rejected)))
         return await self._coalescer.take_async(order, rejected)
+
+    def take_parts(self, parts: Callable[[], Iterable[Accept]]) -> dict[int, Enqueued] | None:
+        def operation(tx: Tx, now: int) -> dict[int, Enqueued]:
+            assert isinstance(tx, PsycopgTx)
+            self._notifier.notifies_on(tx.conn)
+            return accept_parts(tx, self._stamped, parts(), accept.NOTIFY if self.url.notify else 0)
+
+        if self.url.pooled:
+            return None
+        try:
+            duplicates = self._transactions.write(operation, "enqueue")
+        except NeedsOneStatement:
+            return None
+        self._notifier.tell_own()
+        return duplicates
 
     def _take_alone(self, order: MergingAccept, rejected: Mapping[str, int]) -> list[Enqueued]:
         """Write a request that needs several statements, and therefore cannot join a group commit."""
@@ -198,7 +213,7 @@ class PostgresLedger:
         if self._closed:
             raise LedgerError("the ledger is closed")
         # Cancelling the wait does not cancel the work.
-        return await asyncio.shield(asyncio.get_running_loop().run_in_executor(self._threads, work))
+        return await asyncio.shield(self._threads.start(work))
 
     # domain.ports.WorkLedger
 

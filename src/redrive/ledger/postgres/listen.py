@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import logging
 import random
+import select
 import threading
+import time
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Any, Final
 
 from redrive.ledger.postgres.connect import PostgresUrl, connect
+from redrive.ledger.postgres.connections import QueryPlans, Session
 from redrive.ledger.postgres.statements import text_of
 
 if TYPE_CHECKING:
@@ -21,7 +24,10 @@ _log = logging.getLogger("redrive.ledger")
 
 
 class Listener:
-    """A thread that calls ``heard()`` on each NOTIFY, and after connecting in case a notification was missed."""
+    """A thread that calls ``heard()`` on each NOTIFY, and after connecting in case a notification was missed.
+
+    It lends its connection (``connections.Lender``), so that an idle worker needs no other.
+    """
 
     def __init__(self, url: PostgresUrl, heard: Callable[[], None], own: Container[int]) -> None:
         self._url = url
@@ -30,7 +36,30 @@ class Listener:
         """Backend PIDs of this process's own connections, whose notifications are ignored."""
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, name="redrive-listen", daemon=True)
-        self.connected = False
+        self._in_use = threading.Lock()
+        self._session: Session | None = None
+
+    @property
+    def connected(self) -> bool:
+        """Whether the connection is listening."""
+        return (session := self._session) is not None and not session.conn.closed
+
+    def lend(self, within_s: float) -> Session | None:
+        """Return the connection for exclusive use, or None if it is closed or stays in use for ``within_s`` seconds."""
+        if not self._in_use.acquire(timeout=within_s):
+            return None
+        if self.connected:
+            return self._session
+        self._in_use.release()
+        return None
+
+    def take_back(self) -> None:
+        """End a loan."""
+        try:
+            if self.connected and self._session is not None:
+                self._dispatch(self._session.conn)
+        finally:
+            self._in_use.release()
 
     def start(self) -> None:
         """Start the listener thread."""
@@ -49,13 +78,17 @@ class Listener:
                 with connect(self._url) as conn:
                     if not self._url.notify:  # this connection detected a pooler
                         return
+                    conn.pgconn.notify_handler = self._notified  # called during a borrower's statements
                     conn.execute(text_of("listen", self._url.schema).dollar)
                     failures = 0
-                    self.connected = True
-                    self._heard()
-                    self._listen(conn)
+                    self._session = Session(conn, QueryPlans(self._url.schema))
+                    try:
+                        self._heard()
+                        self._listen(conn)
+                    finally:
+                        with self._in_use:
+                            self._session = None
             except Exception as exc:
-                self.connected = False
                 if self._stop.is_set():
                     return
                 failures += 1
@@ -67,15 +100,25 @@ class Listener:
                 self._stop.wait(min(0.1 * 2**failures, 10.0) * (0.5 + random.random()))  # noqa: S311 - spreads load
 
     def _listen(self, conn: psycopg.Connection[Any]) -> None:
-        quiet = 0.0
+        """Wait for notifications without holding the connection. Raise once it is lost."""
+        socket = select.poll()
+        with self._in_use:
+            socket.register(conn.fileno(), select.POLLIN)
+        ping_at = time.monotonic() + _ASK_S
         while not self._stop.is_set():
-            said = list(conn.notifies(timeout=_LOOK_S, stop_after=1))
-            if said:
-                quiet = 0.0
-                if any(one.pid not in self._own for one in said):
-                    self._heard()
-                continue
-            quiet += _LOOK_S
-            if quiet >= _ASK_S:
-                quiet = 0.0
-                conn.execute(text_of("ping", self._url.schema).dollar)
+            if socket.poll(_LOOK_S * 1000):
+                ping_at = time.monotonic() + _ASK_S
+            with self._in_use:
+                conn.pgconn.consume_input()
+                self._dispatch(conn)
+                if time.monotonic() >= ping_at:
+                    ping_at = time.monotonic() + _ASK_S
+                    conn.execute(text_of("ping", self._url.schema).dollar)
+
+    def _dispatch(self, conn: psycopg.Connection[Any]) -> None:
+        while notification := conn.pgconn.notifies():
+            self._notified(notification)
+
+    def _notified(self, notification: psycopg.pq.PGnotify) -> None:
+        if notification.be_pid not in self._own:
+            self._heard()

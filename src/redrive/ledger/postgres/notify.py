@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import threading
+import weakref
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -44,7 +45,7 @@ class Notifier:
         with self._lock:
             if self._listener is not None and not self._workers:
                 self._listener.stop(wait=False)
-                self._listener = None
+                self._listener = self._transactions.connections.lender = None
 
     def subscribe(self, worker: Callable[[], None]) -> Callable[[], None]:
         """Call ``worker``, from any thread, when there may be new work. Return a function that unsubscribes."""
@@ -53,7 +54,8 @@ class Notifier:
             if url.notify and self._listener is None and not self._closed:
                 listener = Listener(url, self._on_notify, self._own)
                 listener.start()
-                self._listener = listener  # set last, so the next subscriber retries if start() fails
+                # Set last, so that the next subscriber retries if start() fails.
+                self._listener = self._transactions.connections.lender = listener
             self._workers.append(worker)
 
         def end() -> None:
@@ -81,7 +83,9 @@ class Notifier:
 
     def notifies_on(self, conn: psycopg.Connection[Any]) -> None:
         """Register a connection that sends NOTIFY, so that this process ignores its own notifications."""
-        self._own.add(conn.info.backend_pid)
+        if (pid := conn.pgconn.backend_pid) not in self._own:
+            self._own.add(pid)
+            weakref.finalize(conn, self._own.discard, pid)  # the server may give the PID to another client
 
     def tell_others(self) -> None:
         """Wake the workers of all other processes."""

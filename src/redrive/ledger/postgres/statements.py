@@ -14,6 +14,9 @@ from typing import Final, NamedTuple
 from redrive.ledger.statements import bare, texts
 
 _encoded: Final = json.JSONEncoder(separators=(",", ":")).encode
+_digits: Final = int.__repr__
+_FEW: Final = 16
+"""Length from which the JSON encoder repays its setup."""
 _NUMBERED: Final = re.compile(r"\$(\d+)")
 
 
@@ -43,4 +46,7 @@ def rendered(source: str, schema: str) -> Text:
 
 def array(values: Iterable[int]) -> str:
     """Format integers as an array literal, which works with every driver and is faster than their adapters."""
-    return "{" + _encoded(list(values))[1:-1] + "}"
+    numbers = list(values)
+    if len(numbers) < _FEW:
+        return "{" + ",".join(map(_digits, numbers)) + "}"
+    return "{" + _encoded(numbers)[1:-1] + "}"

@@ -24,7 +24,7 @@ T = TypeVar("T")
 PATIENCE_S: Final = 10.0
 """Seconds to keep retrying an unreachable server before raising."""
 KEPT: Final = 4
-"""Maximum number of idle connections."""
+"""Threads for asynchronous calls. The pool keeps a connection for each, and for claims, outcomes and enqueues."""
 _FIRST_S: Final = 0.05
 
 
@@ -50,19 +50,19 @@ class Transactions:
 
     def begin_anew(self) -> None:
         """Start a new connection pool, as a forked child must."""
-        self._connections = Connections(self.url, KEPT)
+        self.connections = Connections(self.url, KEPT + 3)
 
     def expire_connections(self, idle_s: float) -> None:
         """Close the connections that have been unused for ``idle_s`` seconds."""
-        self._connections.expire_connections(idle_s)
+        self.connections.expire_connections(idle_s)
 
     def close(self) -> None:
         """Close the connections."""
-        self._connections.close()
+        self.connections.close()
 
     def connection(self, *, fresh: bool = False) -> AbstractContextManager[psycopg.Connection[Any]]:
         """Borrow a connection. See :meth:`~redrive.ledger.postgres.connections.Connections.use`."""
-        return self._connections.use(fresh=fresh)
+        return self.connections.use(fresh=fresh)
 
     # Time.
 
@@ -109,7 +109,7 @@ class Transactions:
             commit = _Commit()
             results: list[T] = []
             try:
-                with self._connections.use(fresh=failures > 0) as conn:
+                with self.connections.use(fresh=failures > 0) as conn:
                     self._attempt(conn, operation, point, commit, results)
                 return commit.done(results[0])
             except LedgerError as exc:
@@ -149,7 +149,7 @@ class Transactions:
         failures = 0
         while True:
             try:
-                with self._connections.use(fresh=True) as conn:
+                with self.connections.use(fresh=True) as conn:
                     status = PsycopgTx(conn, self.url.schema).rows(sql("transaction_status"), (xid,))[0][0]
                 if status in ("committed", "aborted"):
                     return bool(status == "committed")
@@ -173,7 +173,7 @@ class Transactions:
         return self._twice(lambda fresh: self._read(query, fresh))
 
     def _read(self, query: Callable[[Any], T], fresh: bool) -> T:
-        with self._connections.use(fresh=fresh) as conn:
+        with self.connections.use(fresh=fresh) as conn:
             tx = PsycopgTx(conn, self.url.schema)
             tx.post(sql("read_begin"))
             try:
@@ -192,7 +192,7 @@ class Transactions:
             return self.read(query)
 
         def look(fresh: bool) -> T:
-            with self._connections.use(fresh=fresh) as conn:
+            with self.connections.use(fresh=fresh) as conn:
                 return query(PsycopgTx(conn, self.url.schema))
 
         return self._twice(look)

@@ -86,22 +86,21 @@ class PostgresTx:
 class PsycopgTx(PostgresTx):
     """A transaction on a psycopg connection that ignores its row and cursor factories."""
 
-    __slots__ = ("_after_commit", "_cursor", "conn")
+    __slots__ = ("_after_commit", "_cursor", "_tuple_row", "conn")
 
     def __init__(self, conn: psycopg.Connection[Any], schema: str) -> None:
         super().__init__(schema)
         self.conn = conn
         self._after_commit: list[Callable[[], None]] = []
-        self._cursor = driver().RawCursor
+        module = driver()
+        self._cursor, self._tuple_row = module.RawCursor, module.rows.tuple_row
 
     @property
     def after_commit(self) -> list[Callable[[], None]]:
         return self._after_commit
 
     def _execute(self, sql: str, params: Params) -> psycopg.Cursor[Any]:
-        from psycopg.rows import tuple_row
-
-        cursor: psycopg.Cursor[Any] = self._cursor(self.conn, row_factory=tuple_row)
+        cursor: psycopg.Cursor[Any] = self._cursor(self.conn, row_factory=self._tuple_row)
         # The binary format halves the cost of numbers and bytes on both client and server.
         return cursor.execute(self._text(sql).dollar, params or None, binary=True)
 
@@ -114,6 +113,10 @@ class PsycopgTx(PostgresTx):
     def post(self, sql: str, params: Params = ()) -> None:
         """Execute a statement. In pipeline mode, do not wait for the result."""
         self._execute(sql, params)
+
+    def later(self, sql: str, params: Params = ()) -> Callable[[], list[Row]]:
+        """Execute a query as :meth:`post` does, and return a function that fetches its rows."""
+        return self._execute(sql, params).fetchall
 
     def many(self, sql: str, params: Sequence[Params]) -> int:
         """Execute a statement for each parameter set, in one round trip."""

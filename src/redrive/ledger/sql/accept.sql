@@ -10,6 +10,13 @@ SELECT ord, seq, decided, info, CASE WHEN decided = 'duplicate' THEN {schema}.di
 FROM {schema}.accept_2($1::text, $2::text, $3::text::int[], $4::text::int[], $5::text, $6::bytea, $7::bytea, $8::bytea,
                        $9::text::int[], $10::text, $11::text, $12::text, $13::int, $14::boolean)
 
+-- name: accept_part (postgres)
+-- As accept, but omits the new deliveries from the result.
+SELECT ord, seq, decided, info, CASE WHEN decided = 'duplicate' THEN {schema}.disposition_1(seq) END
+FROM {schema}.accept_2($1::text, $2::text, $3::text::int[], $4::text::int[], $5::text, $6::bytea, $7::bytea, $8::bytea,
+                       $9::text::int[], $10::text, $11::text, $12::text, $13::int, $14::boolean)
+WHERE decided <> 'created'
+
 -- name: publish (postgres)
 -- See publish_2. Returns the seqs comma-separated and the delivery IDs concatenated, because array results cost some
 -- drivers a catalog query.

@@ -180,8 +180,8 @@ SELECT json_group_array(json_array(share, flow)) FROM t WHERE n > 0 AND (flow >=
 -- ?1 seqs (JSON array)
 SELECT json_group_array(json_array(seq, hex(delivery_id), handler, tenant, scope, destination, generation, attempt,
                                    max_attempts, deadline_at, fence, deferrals, ambiguous, envelope_version,
-                                   content_type, length(payload), hex(payload_hash), policy_version, hex(event_id),
-                                   event_type, occurred_at, available_at, priority)),
+                                   content_type, coalesce(length(payload), 0), hex(payload_hash), policy_version,
+                                   hex(event_id), event_type, occurred_at, available_at, priority)),
        group_concat(CAST(payload AS TEXT), '')
 FROM (
   SELECT s.seq, d.delivery_id, d.handler, d.tenant, d.scope, d.destination, s.generation, s.attempt + 1 AS attempt,

@@ -67,10 +67,13 @@ def _close_successes(tx: RawTx, now: int, closings: Sequence[Closing]) -> bool:
     and the fencing token and duration are packed into one integer.
     """
     groups: dict[tuple[str, str, int | None, int], dict[int, int]] = {}
+    outcome, group = None, {}
     for c in closings:
-        o = c.outcome
-        group = groups.setdefault((o.kind, o.category, o.status, int(o.flags)), {})
-        group[c.seq] = c.fence << _DURATION_BITS | min(c.duration_us, _DURATION_MAX)
+        if c.outcome is not outcome:  # most attempts share one object
+            outcome = c.outcome
+            group = groups.setdefault((outcome.kind, outcome.category, outcome.status, outcome.flags._value_), {})
+        duration = c.duration_us
+        group[c.seq] = c.fence << _DURATION_BITS | (duration if duration < _DURATION_MAX else _DURATION_MAX)
     if sum(map(len, groups.values())) != len(closings):
         return False  # the same delivery twice
     tx.conn.execute("SAVEPOINT successes")

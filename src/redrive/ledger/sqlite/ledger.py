@@ -138,6 +138,9 @@ class SqliteLedger:
     async def take_async(self, order: Order[R], rejected: Mapping[str, int]) -> R:
         return await self.transact(_taking(order, rejected), "enqueue")
 
+    def take_parts(self, parts: Callable[[], Iterable[Accept]]) -> None:
+        """Decline, because preparing jobs inside the transaction would block every other writer."""
+
     def take_in(self, connection: Any, order: Order[R]) -> R:
         return self.run_in(connection, _taking(order, {}))
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 import sqlite3
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Sequence
+from itertools import accumulate, repeat
 from typing import Any, Final
 
-from redrive.domain.delivery import Lease
+from redrive.domain.delivery import Lease, leases_of
 from redrive.domain.ports import Claimed, Wants
 from redrive.ledger.sqlite.fair import Choice, Turns
 from redrive.ledger.sqlite.statements import sql
@@ -37,26 +38,20 @@ def reserve(
         else:
             choice.choose(routes, wants)
         try:
-            found = list(_rows(tx, choice.seqs)) if choice.seqs else []
+            leases, dwells = _read(tx, choice.seqs, now, now + lease_us) if choice.seqs else ([], [])
             break
         except sqlite3.DataError:  # the combined payloads exceed SQLite's maximum value size
             if len(choice.seqs) == 1:
                 raise
             wants = Wants((len(choice.seqs) + 1) // 2)
-    leases: list[Lease] = []
-    dwells: list[int] = []
     probes: frozenset[int] = frozenset()
-    if found:
-        until = now + lease_us
-        rows = sorted(found, key=lambda read: (read[0][22], read[0][21], read[0][0]))
-        charged = tx.run(sql("reserve_update"), (json.dumps(choice.seqs), now, worker, until))
-        if charged != len(choice.seqs) or len(rows) != charged:
+    if leases:
+        charged = tx.run(sql("reserve_update"), (json.dumps(choice.seqs), now, worker, now + lease_us))
+        if charged != len(choice.seqs) or len(leases) != charged:
             raise AssertionError(
-                f"reserved {charged} of {len(choice.seqs)} selected deliveries, {len(rows)} can be read"
+                f"reserved {charged} of {len(choice.seqs)} selected deliveries, {len(leases)} can be read"
             )
-        probes = choice.gating.charge(until)
-        leases = [_lease(row, payload, now, until) for row, payload in rows]
-        dwells = [now - row[21] for row, _ in rows]
+        probes = choice.gating.charge(now + lease_us)
     return Claimed(
         leases,
         dwells,
@@ -69,40 +64,28 @@ def reserve(
     )
 
 
-def _rows(tx: RawTx, seqs: Sequence[int]) -> Iterator[tuple[list[Any], bytes]]:
-    """Yield each row of ``reserve_select`` with its payload."""
+def _read(tx: RawTx, seqs: Sequence[int], started_at: int, until: int) -> tuple[list[Lease], list[int]]:
+    """Return the leases of the selected deliveries by priority and age, and how long each has been due."""
     tx.conn.text_factory = bytes
     try:
         table, payloads = tx.rows(sql("reserve_select"), (json.dumps(seqs),))[0]
     finally:
         tx.conn.text_factory = str
-    end = 0
     # A corrupt row must not block the rest of the claim. Invalid UTF-8 is replaced, and a missing payload is returned
     # empty so that the hash check quarantines it.
-    for row in json.loads(table.decode("utf-8", "replace")):
-        begin, end = end, end + (row[15] or 0)
-        yield row, (payloads or b"")[begin:end]
-
-
-def _lease(row: list[Any], payload: bytes, started_at: int, until: int) -> Lease:
-    """Build a lease from a row of ``reserve_select``."""
-    blob = bytes.fromhex
-    return Lease._make(
-        (
-            row[0],
-            blob(row[1]),
-            *row[2:11],
-            started_at,
-            until,
-            *row[11:15],
-            payload,
-            blob(row[16]),
-            row[17],
-            blob(row[18]) or None,
-            row[19],
-            row[20],
-        )
-    )
+    rows = json.loads(table.decode("utf-8", "replace"))
+    if not rows:
+        return [], []
+    # Converting whole columns keeps the loop over the rows out of Python.
+    columns: list[Iterable[Any]] = list(zip(*rows, strict=True))
+    priority, available_at = columns.pop(), columns.pop()
+    ends = [0, *accumulate(columns[15])]
+    columns[15] = map((payloads or b"").__getitem__, map(slice, ends, ends[1:]))
+    columns[1], columns[16] = map(bytes.fromhex, columns[1]), map(bytes.fromhex, columns[16])
+    columns[18] = [bytes.fromhex(event_id) if event_id else None for event_id in columns[18]]
+    columns[11:11] = repeat(started_at), repeat(until)
+    ordered = sorted(zip(priority, available_at, leases_of(zip(*columns, strict=False)), strict=True))
+    return [lease for _, _, lease in ordered], [started_at - due for _, due, _ in ordered]
 
 
 def extend(tx: RawTx, now: int, worker: int, leases: Collection[tuple[int, int]], lease_us: int) -> set[int]:

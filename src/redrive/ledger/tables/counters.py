@@ -7,12 +7,11 @@ Later pairs are counted as ``other``. A pair loses its slot after :data:`KEPT_US
 from __future__ import annotations
 
 import json
-from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
-from redrive.domain.metrics import ATTEMPT_S, COMPLETION_S, SUM, Counted, bucket_names, microseconds
+from redrive.domain.metrics import ATTEMPT_S, COMPLETION_S, SUM, Counted, bucket_names, in_buckets, microseconds
 from redrive.domain.outcome import Category
 from redrive.domain.units import DAY
 from redrive.domain.worker_report import WorkerReport
@@ -67,13 +66,10 @@ def add(tx: Tx, now: int, worker: int, report: WorkerReport) -> None:
                 sums[Counted.DURATION, handler, destination, name] += count
     handlers = {handler: placed[0] for (handler, _), placed in places.items()}
     for handler, version, left in report.succeeded:
-        age, total = policy_of(tx, version).max_age, 0
-        buckets = [0] * len(_COMPLETION_BUCKETS)
-        for left_us in left:  # runs once per successful delivery, so keep it minimal
-            took = age - left_us if left_us < age else 0
-            buckets[bisect_left(_COMPLETION_US, took)] += 1
-            total += took
-        for name, count in (*zip(_COMPLETION_BUCKETS, buckets, strict=True), (SUM, total)):
+        age = policy_of(tx, version).max_age
+        took = sorted([age - left_us if left_us < age else 0 for left_us in left])
+        buckets = in_buckets(took, _COMPLETION_US)
+        for name, count in (*zip(_COMPLETION_BUCKETS, buckets, strict=True), (SUM, sum(took))):
             sums[Counted.COMPLETION, handlers[handler], "", name] += count
     # Sorted to avoid deadlocks between reports.
     rows = [(*key, count) for key, count in sorted(sums.items()) if count or key[0] == _MARK]

@@ -20,7 +20,7 @@ from redrive.webhooks.sender.protocol import NEVER, Connection
 from redrive.webhooks.sender.request import Endpoint
 
 TICK_S: Final = 0.02
-"""Seconds between deadline checks. One scan of all connections is cheaper than a timer per request."""
+"""Seconds between deadline checks. One scan of all connections and waiters is cheaper than a timer per request."""
 
 SOON_S: Final = 1.0
 """A peer that closes within this many seconds of a response is assumed not to support keep-alive."""
@@ -78,6 +78,7 @@ class Pools:
         self._max_age_s = max_age_s
         self._pools: dict[Endpoint, Pool] = {}
         self._waiting: OrderedDict[Pool, None] = OrderedDict()
+        self._deadlines: dict[_Waiter, float] = {}
         self._open: set[Connection] = set()
         self._closers: OrderedDict[Endpoint, None] = OrderedDict()
         self._clock: asyncio.TimerHandle | None = None
@@ -119,7 +120,8 @@ class Pools:
         waiter: _Waiter = self.loop.create_future()
         pool.waiters[waiter] = fresh
         self._waiting[pool] = None
-        timer = self.loop.call_at(until, _give_up, waiter)
+        self._deadlines[waiter] = until
+        self._start_clock()
         try:
             return await waiter
         except asyncio.CancelledError:
@@ -131,8 +133,9 @@ class Pools:
                     self.free(pool)
             raise
         finally:
-            timer.cancel()
-            self._forget_waiter(pool, waiter)
+            del self._deadlines[waiter]
+            if waiter in pool.waiters:
+                self._forget_waiter(pool, waiter)
 
     def _grant(self, pool: Pool) -> None:
         self._pools[pool.endpoint] = pool  # evicting its last connection may have unregistered the pool
@@ -273,6 +276,9 @@ class Pools:
     def opened(self, connection: Connection) -> None:
         connection.max_age_at = self.loop.time() + self._max_age_s
         self._open.add(connection)
+        self._start_clock()
+
+    def _start_clock(self) -> None:
         if self._clock is None:
             self._clock = self.loop.call_later(TICK_S, self._tick)
 
@@ -283,9 +289,11 @@ class Pools:
 
     def _tick(self) -> None:
         now = self.loop.time()
+        for waiter in [one for one, until in self._deadlines.items() if until <= now]:
+            _give_up(waiter)
         for connection in [one for one in self._open if one.deadline <= now]:
             connection.expire()
-        self._clock = self.loop.call_later(TICK_S, self._tick) if self._open else None
+        self._clock = self.loop.call_later(TICK_S, self._tick) if self._open or self._deadlines else None
 
     async def close(self, grace_s: float) -> None:
         """Close idle connections gracefully and busy ones immediately. Waiters receive None."""

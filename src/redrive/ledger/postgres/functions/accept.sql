@@ -2,7 +2,7 @@
 
 -- Insert a batch of deliveries and return one row per item.
 --
---   kinds        JSON array of the distinct attribute sets (handler, tenant, policy and so on)
+--   kinds        JSON array of the distinct attribute sets, with the fields of the type delivery_kind
 --   kind         each item's 1-based index into kinds
 --   calls        each item's call number; the items of one call are inserted atomically
 --   ids, hashes  concatenated fixed-width values
@@ -34,10 +34,24 @@ DECLARE
   whys     text[] := '{}';                 -- the limit that each of those calls exceeded
   over     record;
   flagged  bigint := 0;
+  limited  boolean := ceilings AND {schema}.ceilings_1();
+  hopeful  boolean := n >= 50 AND NOT limited;   -- first assume that every ID is new, and that one pass is enough
 BEGIN
   PERFORM {schema}.check_environment(env);
   IF mode & 12 > 0 THEN
     PERFORM set_config('lock_timeout', CASE WHEN mode & 4 = 4 THEN '50ms' ELSE '1s' END, true);
+  END IF;
+  IF n = 1 AND policies = '{}' AND NOT limited THEN
+    seq := {schema}.accept_new_1(kinds::json -> 0, keys::json ->> 0, ids, hashes, payloads, now_us);
+    IF seq IS NOT NULL THEN
+      IF mode & 2 = 2 THEN
+        PERFORM pg_notify('{schema}', '');
+      END IF;
+      ord := 1;
+      decided := 'created';
+      RETURN NEXT;
+      RETURN;
+    END IF;
   END IF;
   LOOP
     verdicts := NULL;
@@ -50,53 +64,31 @@ BEGIN
           WHERE u.call <> ALL (turned))
         ON CONFLICT (version) DO NOTHING;
       END IF;
-      WITH k AS MATERIALIZED (
-        SELECT * FROM ROWS FROM (json_to_recordset(kinds::json) AS (
-          handler text, tenant text, scope text, destination text, content_type text, envelope_version int,
-          route bigint, flow bigint, share bigint, priority int, hold int, policy_version bigint,
-          max_attempts int, max_age bigint, due bigint, delay bigint, deadline bigint, parent text,
-          if_pending text)) WITH ORDINALITY
-      ), item AS MATERIALIZED (
-        SELECT nextval('{schema}.delivery_seq') AS seq, i.kind, i.o, i.key,
-               substr(ids, 16 * i.o::int - 15, 16) AS delivery_id,
-               substr(hashes, wide * (i.o::int - 1) + 1, wide) AS payload_hash,
-               substr(payloads, coalesce(ends[i.o - 1], 0) + 1, i.stop - coalesce(ends[i.o - 1], 0)) AS payload
-        FROM ROWS FROM (unnest(kind), unnest(ends), json_array_elements_text(keys::json))
-             WITH ORDINALITY i (kind, stop, key, o)
-      ), new AS (
+      dealt := ARRAY(SELECT nextval('{schema}.delivery_seq') FROM unnest(kind));
+      -- IDs are inserted in order to avoid deadlocks. ON CONFLICT looks up each one first, which a large batch skips.
+      IF hopeful THEN
         INSERT INTO {schema}.identity (seq, first_seen, delivery_id, payload_hash)
-        SELECT i.seq, now_us, i.delivery_id, i.payload_hash FROM item i
-        WHERE refused = '{}' OR calls[i.o] <> ALL (refused)
-        ORDER BY i.delivery_id, i.o
-        ON CONFLICT (delivery_id) DO NOTHING
-        RETURNING identity.seq
-      ), due AS MATERIALIZED (
-        SELECT i.*, k.*, coalesce(k.due, now_us + coalesce(k.delay, 0)) AS available_at,
-               -- max_age counts from the due time, so a scheduled delay does not use it up.
-               coalesce(k.deadline,
-                        greatest(coalesce(k.due, now_us + coalesce(k.delay, 0)), now_us) + k.max_age) AS deadline_at
-        FROM item i JOIN k ON k.ordinality = i.kind
-        WHERE (i.seq IN (SELECT new.seq FROM new)) IS TRUE  -- forces a hash lookup: see publish_2
-        ORDER BY i.seq
-      ), fact AS (
-        INSERT INTO {schema}.delivery (seq, policy_version, deadline_at, first_queued_at, first_due_at, max_attempts,
-                                       envelope_version, first_hold, delivery_id, payload_hash, handler, tenant, scope,
-                                       destination, key, content_type, payload, parent, if_pending)
-        SELECT d.seq, d.policy_version, d.deadline_at, now_us, d.available_at, d.max_attempts, d.envelope_version,
-               coalesce(d.hold, 0), d.delivery_id, d.payload_hash, d.handler, d.tenant, d.scope,
-               coalesce(d.destination, ''), d.key, d.content_type, d.payload, decode(d.parent, 'hex'), d.if_pending
-        FROM due d
-      ), state AS (
-        INSERT INTO {schema}.delivery_state (seq, route, flow, share, deadline_at, available_at, fence, generation,
-                                             attempt, max_attempts, lane, priority, disposition, hold, stage)
-        SELECT d.seq, d.route, d.flow, coalesce(d.share, {schema}.share_of(d.tenant)), d.deadline_at, d.available_at,
-               0, 0, 0, d.max_attempts, 0, d.priority, 0, coalesce(d.hold, 0), (d.available_at > now_us)::int
-        FROM due d
-      )
-      SELECT array_agg(i.seq ORDER BY i.o), (SELECT array_agg(new.seq) FROM new) INTO dealt, fresh FROM item i;
-      IF coalesce(cardinality(fresh), 0) < n THEN
+        SELECT dealt[o], now_us, substr(ids, 16 * o - 15, 16), substr(hashes, wide * (o - 1) + 1, wide)
+        FROM generate_series(1, n) o ORDER BY 3;
+        fresh := dealt;
+      ELSE
+        WITH new AS (
+          INSERT INTO {schema}.identity (seq, first_seen, delivery_id, payload_hash)
+          SELECT dealt[i.o], now_us, i.delivery_id, substr(hashes, wide * (i.o - 1) + 1, wide)
+          FROM (SELECT o, substr(ids, 16 * o - 15, 16) AS delivery_id FROM generate_series(1, n) o
+                WHERE refused = '{}' OR calls[o] <> ALL (refused)) i
+          ORDER BY i.delivery_id, i.o
+          ON CONFLICT (delivery_id) DO NOTHING
+          RETURNING identity.seq
+        )
+        SELECT coalesce(array_agg(new.seq), '{}') INTO fresh FROM new;
+      END IF;
+      IF fresh <> '{}' THEN
+        PERFORM {schema}.insert_deliveries_1(kinds::json, kind, dealt, fresh, keys::json, ids, hashes, payloads, ends,
+                                             now_us);
+      END IF;
+      IF cardinality(fresh) < n THEN
         -- Some IDs already exist. A new statement sees the rows that were committed while the insert waited.
-        fresh := coalesce(fresh, '{}');
         SELECT array_agg(CASE WHEN x.purged_at IS NULL THEN x.seq END ORDER BY i.o),
                array_agg(CASE WHEN i.o = ANY (opposed) OR (x.payload_hash <> substr(hashes, wide * (i.o::int - 1) + 1, wide)
                                                            AND NOT i.seq = ANY (fresh)) THEN 'conflict'
@@ -116,7 +108,7 @@ BEGIN
           RAISE EXCEPTION USING ERRCODE = 'RD001';
         END IF;
       END IF;
-      IF ceilings AND {schema}.ceilings_1() THEN
+      IF limited THEN
         SELECT array_agg(a.call ORDER BY a.call) FILTER (WHERE a.call IS NOT NULL) AS calls,
                array_agg({schema}.refusal_1(a.kind, a.name, a.ceiling, a.waiting, a.needed, a.room_us, a.called,
                                              a.opens_at, a.measured)
@@ -143,9 +135,15 @@ BEGIN
         END IF;
       END IF;
       EXIT;
-    EXCEPTION WHEN SQLSTATE 'RD001' THEN
-      NULL;  -- rolled back; retry without the rejected calls
+    EXCEPTION
+      WHEN SQLSTATE 'RD001' THEN
+        NULL;  -- rolled back; retry without the rejected calls
+      WHEN unique_violation THEN
+        IF NOT hopeful THEN
+          RAISE;
+        END IF;
     END;
+    hopeful := false;
   END LOOP;
   IF mode & 2 = 2 THEN
     PERFORM pg_notify('{schema}', '');
@@ -174,6 +172,71 @@ BEGIN
   FROM unnest(verdicts, calls) WITH ORDINALITY u (decided, call, o)
   LEFT JOIN {schema}.known_identities_1(ids) x ON x.o = u.o
   ORDER BY u.o;
+END
+$$;
+
+-- Insert a single delivery and return its seq, or return null if its ID exists. This is the short path of accept_2 for
+-- the most common call. It needs no subtransaction, and its statements start much faster than those for a batch.
+CREATE OR REPLACE FUNCTION {schema}.accept_new_1(kind json, key text, id bytea, hash bytea, payload bytea, now_us bigint)
+RETURNS bigint LANGUAGE plpgsql AS $$
+DECLARE
+  k       constant {schema}.delivery_kind := json_populate_record(NULL::{schema}.delivery_kind, kind);
+  due_at  constant bigint := coalesce(k.due, now_us + coalesce(k.delay, 0));
+  ends_at constant bigint := coalesce(k.deadline, greatest(due_at, now_us) + k.max_age);
+  new_seq constant bigint := nextval('{schema}.delivery_seq');
+BEGIN
+  INSERT INTO {schema}.identity (seq, first_seen, delivery_id, payload_hash) VALUES (new_seq, now_us, id, hash)
+  ON CONFLICT (delivery_id) DO NOTHING;
+  IF NOT FOUND THEN
+    RETURN NULL;
+  END IF;
+  INSERT INTO {schema}.delivery (seq, policy_version, deadline_at, first_queued_at, first_due_at, max_attempts,
+                                 envelope_version, first_hold, delivery_id, payload_hash, handler, tenant, scope,
+                                 destination, key, content_type, payload, parent, if_pending)
+  VALUES (new_seq, k.policy_version, ends_at, now_us, due_at, k.max_attempts, k.envelope_version, coalesce(k.hold, 0),
+          id, hash, k.handler, k.tenant, k.scope, coalesce(k.destination, ''), key, k.content_type, payload,
+          decode(k.parent, 'hex'), k.if_pending);
+  INSERT INTO {schema}.delivery_state (seq, route, flow, share, deadline_at, available_at, fence, generation, attempt,
+                                       max_attempts, lane, priority, disposition, hold, stage)
+  VALUES (new_seq, k.route, k.flow, coalesce(k.share, {schema}.share_of(k.tenant)), ends_at, due_at, 0, 0, 0,
+          k.max_attempts, 0, k.priority, 0, coalesce(k.hold, 0), (due_at > now_us)::int);
+  RETURN new_seq;
+END
+$$;
+
+-- Insert the deliveries whose seqs are in fresh. The parameters are those of accept_2, and dealt has each item's seq.
+CREATE OR REPLACE FUNCTION {schema}.insert_deliveries_1(kinds json, kind int[], dealt bigint[], fresh bigint[],
+                                                        keys json, ids bytea, hashes bytea, payloads bytea, ends int[],
+                                                        now_us bigint)
+RETURNS void LANGUAGE plpgsql SET enable_nestloop = off SET enable_mergejoin = off AS $$
+#variable_conflict use_column
+DECLARE
+  wide    constant int := length(hashes) / cardinality(kind);
+  all_new constant boolean := cardinality(fresh) = cardinality(kind);
+BEGIN
+  WITH k AS MATERIALIZED (
+    -- max_age counts from the due time, so a scheduled delay does not use it up.
+    SELECT k.*, t.available_at, coalesce(k.deadline, greatest(t.available_at, now_us) + k.max_age) AS deadline_at
+    FROM json_populate_recordset(NULL::{schema}.delivery_kind, kinds) WITH ORDINALITY k,
+         LATERAL (SELECT coalesce(k.due, now_us + coalesce(k.delay, 0))) t (available_at)
+  ), facts AS (
+    INSERT INTO {schema}.delivery (seq, policy_version, deadline_at, first_queued_at, first_due_at, max_attempts,
+                                   envelope_version, first_hold, delivery_id, payload_hash, handler, tenant, scope,
+                                   destination, key, content_type, payload, parent, if_pending)
+    SELECT dealt[i.o], k.policy_version, k.deadline_at, now_us, k.available_at, k.max_attempts, k.envelope_version,
+           coalesce(k.hold, 0), substr(ids, 16 * i.o::int - 15, 16), substr(hashes, wide * (i.o::int - 1) + 1, wide),
+           k.handler, k.tenant, k.scope, coalesce(k.destination, ''), i.key, k.content_type,
+           substr(payloads, coalesce(ends[i.o - 1], 0) + 1, ends[i.o] - coalesce(ends[i.o - 1], 0)),
+           decode(k.parent, 'hex'), k.if_pending
+    FROM json_array_elements_text(keys) WITH ORDINALITY i (key, o) LEFT JOIN k ON k.ordinality = kind[i.o]
+    WHERE all_new OR dealt[i.o] IN (SELECT unnest(fresh))
+  )
+  INSERT INTO {schema}.delivery_state (seq, route, flow, share, deadline_at, available_at, fence, generation, attempt,
+                                       max_attempts, lane, priority, disposition, hold, stage)
+  SELECT dealt[o], k.route, k.flow, coalesce(k.share, {schema}.share_of(k.tenant)), k.deadline_at, k.available_at,
+         0, 0, 0, k.max_attempts, 0, k.priority, 0, coalesce(k.hold, 0), (k.available_at > now_us)::int
+  FROM generate_series(1, cardinality(kind)) o LEFT JOIN k ON k.ordinality = kind[o]
+  WHERE all_new OR dealt[o] IN (SELECT unnest(fresh));
 END
 $$;
 

@@ -1,0 +1,41 @@
+"""Enqueuing a large batch in parts, so that the server inserts one part while the client prepares the next.
+
+The parts share one transaction. It handles only new jobs and duplicates: after a conflict, a full queue or a short wait
+for another producer's key, it rolls back and the caller sends the batch as one statement instead. Parts do not lock
+their keys in one overall order, so waiting any longer could deadlock.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from redrive.domain.delivery import Decided, Enqueued
+from redrive.ledger.base import Accept, MergingAccept
+from redrive.ledger.postgres import accept
+from redrive.ledger.postgres.connect import state_of
+from redrive.ledger.postgres.tx import PsycopgTx
+
+
+class NeedsOneStatement(Exception):
+    """The batch cannot be enqueued in parts. Roll back the transaction."""
+
+
+def accept_parts(tx: PsycopgTx, environment: str, parts: Iterable[Accept], mode: int) -> dict[int, Enqueued]:
+    """Send each part without waiting for the previous one. Return the duplicates by their index in the batch."""
+    pending: dict[int, Callable[[], dict[int, Enqueued]]] = {}
+    first = 0
+    try:
+        with tx.conn.pipeline():
+            for part in parts:
+                if isinstance(part, MergingAccept):
+                    raise NeedsOneStatement
+                pending[first] = accept.send(tx, environment, part, mode | accept.BRIEF)
+                first += len(part.items)
+    except Exception as exc:
+        if (state_of(exc) or "").startswith(("55P03", "40")):  # a lock timeout or deadlock
+            raise NeedsOneStatement from None
+        raise
+    existing = {first + index: result for first, receive in pending.items() for index, result in receive().items()}
+    if any(result.decided is not Decided.DUPLICATE for result in existing.values()):
+        raise NeedsOneStatement
+    return existing

@@ -1,0 +1,97 @@
+"""Batches that PostgreSQL receives in parts behave like those sent in one statement."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+from tests.acceptance.cli_rig import until
+
+from redrive import UNIQUE, JobSpec, Redrive
+from redrive.errors import Conflict, InvalidInput, TooMuchWaiting
+from redrive.producer.producer import LARGE_BATCH
+
+pytestmark = pytest.mark.promise("postgres-large-batches")
+
+
+@pytest.fixture
+def app(database: str) -> Iterator[Redrive]:
+    with Redrive(database) as made:
+        made.handler("job")(lambda ctx, payload: None)
+        made.init()
+        yield made
+        assert made.operations.verify().ok
+
+
+def batch():
+    return [JobSpec("job", {"n": n}, key=n, tenant=f"t{n % 3}") for n in range(LARGE_BATCH)]
+
+
+def stored(app):
+    return app.ledger.read_sync(lambda tx: tx.rows("SELECT count(*) FROM redrive.delivery"))[0][0]
+
+
+def test_results_are_in_order_and_report_duplicates(app):
+    specs = batch()
+    (earlier,) = app.enqueue_many([specs[300]])
+    jobs = app.enqueue_many([*specs, specs[0]])
+    assert [n for n, job in enumerate(jobs) if not job.created] == [300, LARGE_BATCH]
+    assert (jobs[300].delivery_id, jobs[-1].delivery_id) == (earlier.delivery_id, jobs[0].delivery_id)
+    for n in (0, 69, 70, LARGE_BATCH - 1):
+        view = app.operations.show(jobs[n].delivery_id)
+        assert (view.key, view.tenant) == (str(n), specs[n].tenant)
+    assert stored(app) == LARGE_BATCH
+    assert not any(job.created for job in app.enqueue_many(specs))
+
+
+def test_random_keys_return_the_ids_that_were_stored(app):
+    jobs = app.enqueue_many([JobSpec("job", key=UNIQUE)] * LARGE_BATCH)
+    assert len({job.delivery_id for job in jobs}) == stored(app) == LARGE_BATCH
+    assert app.operations.show(jobs[-1].delivery_id).disposition == "waiting"
+
+
+@pytest.mark.parametrize(
+    ("last", "error"),
+    [(JobSpec("job", "changed", key=0, tenant="t0"), Conflict), (JobSpec("job", key="k", priority=9), InvalidInput)],
+)
+def test_an_error_in_the_last_part_enqueues_nothing(app, last, error):
+    with pytest.raises(error):
+        app.enqueue_many([*batch(), last])
+    assert stored(app) == 0
+
+
+def test_a_queue_depth_limit_applies_to_the_whole_batch(app):
+    app.ledger.transact_sync(
+        lambda tx, now: tx.run(
+            f"INSERT INTO redrive.gate (kind, name, max_waiting) VALUES (1, 'job', {LARGE_BATCH - 1})"
+        )
+    )
+    with pytest.raises(TooMuchWaiting):
+        app.enqueue_many(batch())
+    assert stored(app) == 0
+
+
+def test_a_merging_job_in_the_last_part_is_merged(app):
+    pending = app.enqueue("job", key="k", if_pending="keep")
+    jobs = app.enqueue_many([*batch(), JobSpec("job", key="k", if_pending="keep")])
+    assert (jobs[-1].delivery_id, jobs[-1].created) == (pending.delivery_id, False)
+    assert stored(app) == LARGE_BATCH + 1
+
+
+def test_a_batch_waits_for_a_key_in_an_open_transaction(app, database):
+    specs = batch()
+    with psycopg.connect(database) as holder, ThreadPoolExecutor(1) as thread:
+        app.enqueue_many([specs[-1]], connection=holder)
+        jobs = thread.submit(app.enqueue_many, specs)
+        until(lambda: app.ledger._coalescer._aside_count)  # it has fallen back to one statement, which waits
+        holder.commit()
+        assert [job.created for job in jobs.result(30)] == [True] * (LARGE_BATCH - 1) + [False]
+    assert stored(app) == LARGE_BATCH
+
+
+def test_concurrent_batches_in_opposite_orders_create_each_job_once(app):
+    with ThreadPoolExecutor(2) as threads:
+        results = list(threads.map(app.enqueue_many, [batch(), batch()[::-1]]))
+    assert sum(job.created for jobs in results for job in jobs) == stored(app) == LARGE_BATCH

@@ -1,0 +1,112 @@
+"""How many PostgreSQL connections a process holds, and sharing the LISTEN connection."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import psycopg
+import pytest
+from tests.acceptance.cli_rig import until
+from tests.contract.harness import JOB, LEASE, work
+
+from redrive.domain.ports import Wants
+from redrive.ledger.base import Accept
+from redrive.ledger.opening import create
+from redrive.ledger.postgres import connections
+from redrive.ledger.postgres.ledger import PostgresLedger
+
+pytestmark = pytest.mark.promise("postgres-idle-connections")
+OTHERS = "datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'"
+
+
+@pytest.fixture
+def admin(database: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[psycopg.Connection]:
+    monkeypatch.setattr(connections, "BUSY_REQUESTS", 10_000)
+    monkeypatch.setattr(connections, "SHARE_S", 5.0)  # a slow machine must not make the process busy
+    create(database, "test")
+    with psycopg.connect(database, autocommit=True) as conn:
+        yield conn
+
+
+def count(admin):
+    return admin.execute(f"SELECT count(*) FROM pg_stat_activity WHERE {OTHERS}").fetchone()[0]
+
+
+def listening(ledger):
+    heard = threading.Event()
+    ledger.subscribe(heard.set)
+    assert heard.wait(10)
+    heard.clear()
+    return heard
+
+
+def backend(ledger):
+    return ledger.peek_sync(lambda tx: tx.rows("SELECT pg_backend_pid()"))[0][0]
+
+
+async def poll(ledger, worker):
+    await asyncio.gather(
+        ledger.claim(worker, [JOB], Wants(1), LEASE), ledger.extend(worker, [], LEASE), ledger.next_due([JOB])
+    )
+
+
+@pytest.mark.parametrize("notify", ["on", "off"])
+def test_an_idle_worker_holds_one_connection(admin, database, notify):
+    with closing(PostgresLedger(f"{database}?notify={notify}", "test")) as ledger:
+        worker = asyncio.run(ledger.register_worker("w", [JOB]))
+        if notify == "on":
+            listening(ledger)
+        first = backend(ledger)
+        for _ in range(5):
+            asyncio.run(poll(ledger, worker))
+        assert backend(ledger) == first
+        until(lambda: count(admin) == 1)
+
+
+def test_a_notification_that_arrives_during_a_borrowed_statement_is_heard(admin, database):
+    with closing(PostgresLedger(database, "test")) as ledger:
+        heard = listening(ledger)
+        ledger.read_sync(lambda tx: (tx.rows("SELECT 1"), admin.execute("NOTIFY redrive")))
+        assert heard.wait(10)
+        assert count(admin) == 1
+
+
+def test_a_slow_statement_does_not_block_others_and_the_pool_shrinks_again(admin, database, monkeypatch):
+    with closing(PostgresLedger(database, "test")) as ledger, ThreadPoolExecutor(1) as thread:
+        listening(ledger)
+        shared, began, finish = backend(ledger), threading.Event(), threading.Event()
+        monkeypatch.setattr(connections, "SHARE_S", 0.02)
+        monkeypatch.setattr(connections, "BUSY_S", 0.2)
+        slow = thread.submit(ledger.read_sync, lambda tx: (began.set(), finish.wait(10)))
+        assert began.wait(10)
+        assert backend(ledger) != shared
+        finish.set()
+        slow.result()
+        until(lambda: backend(ledger) == shared and count(admin) == 1)
+
+
+def test_a_borrower_recovers_when_the_listen_connection_is_lost(admin, database):
+    with closing(PostgresLedger(database, "test")) as ledger:
+        heard = listening(ledger)
+        lost = backend(ledger)
+        admin.execute("SELECT pg_terminate_backend(%s)", [lost])
+        until(lambda: backend(ledger) != lost)
+        assert heard.wait(10), "it reconnects"
+        heard.clear()
+        admin.execute("NOTIFY redrive")
+        assert heard.wait(10)
+
+
+def test_heartbeats_keep_their_own_connection_only_while_leases_are_held(admin, database):
+    with closing(PostgresLedger(f"{database}?notify=off", "test")) as ledger:
+        worker = asyncio.run(ledger.register_worker("w", [JOB]))
+        ledger.take(Accept("library", "tests", [work("a")]), {})
+        (lease,) = asyncio.run(ledger.claim(worker, [JOB], Wants(1), LEASE)).leases
+        assert not ledger.extend_sync(worker, [(lease.seq, lease.fence)], LEASE).lost
+        until(lambda: count(admin) == 2)
+        ledger.extend_sync(worker, [], LEASE)
+        until(lambda: count(admin) == 1)
