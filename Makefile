@@ -36,8 +36,9 @@ lock: ## Upgrade the pinned dependencies in tools/constraints.txt
 
 bench: ## Benchmark redrive against comparable libraries
 	@tools/setup --bench
+	@tools/setup --services
 	@mkdir -p build
-	@$(PY) benchmarks/failures.py; status=$$?; $(PY) benchmarks/run.py && exit $$status
+	@status=0; for script in failures fleet run; do $(PY) benchmarks/$$script.py || status=1; done; exit $$status
 
 bench-growth: ## Benchmark a million waiting deliveries, five million finished ones and a long-lived snapshot
 	@tools/setup --bench

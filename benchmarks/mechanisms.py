@@ -49,9 +49,11 @@ def application(url: str, mechanism: str, slots: int = 100) -> Redrive:
     return app
 
 
-def work(url: str, mechanism: str, slots: int, claims: Any) -> None:
+def work(url: str, mechanism: str, slots: int, claims: Any, cores: list[int] | None) -> None:
     """Run a worker that counts its claims and its empty claims in the shared array ``claims``."""
     logging.disable(logging.ERROR)  # the outage is intended
+    if cores:
+        os.sched_setaffinity(0, cores)
     with application(url, mechanism, slots) as app:
         claim = app.ledger.claim
 
@@ -81,9 +83,10 @@ class Deployment(contextlib.ExitStack):
         self.claims = FORKS.Array("q", 2)
         self.workers: list[Any] = []
 
-    def start(self, count: int, slots: int = 100) -> None:
+    def start(self, count: int, slots: int = 100, cores: list[int] | None = None) -> None:
         for _ in range(count):
-            worker = FORKS.Process(target=work, args=(self.url, self.mechanism, slots, self.claims), daemon=True)
+            arguments = (self.url, self.mechanism, slots, self.claims, cores)
+            worker = FORKS.Process(target=work, args=arguments, daemon=True)
             worker.start()
             self.workers.append(worker)
             self.callback(worker.join)

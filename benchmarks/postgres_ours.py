@@ -11,6 +11,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Protocol
 
+import growth_fill
 import peers
 import psycopg
 from common import Figures, percentile
@@ -22,8 +23,10 @@ HERE = Path(__file__).resolve().parent
 CA_FILE = "REDRIVE_BENCH_CA_FILE"  # as in postgres.py
 JOBS = {"webhook": "hook", "webhook_tls": "hook_tls", "enqueue_single": "single"}
 """What is enqueued for each mode; no-op jobs for the others."""
-SLOTS = {"drain": 1000, "drain_2": 1000, "webhook": 600, "webhook_tls": 600, "pickup": 100}
+SLOTS = {"drain": 1000, "drain_2": 1000, "webhook": 600, "webhook_tls": 600, "pickup": 100, "pickup_large": 100}
 """Jobs in flight in one worker process, which is all that a claim may take: a reserved attempt is a started one."""
+LARGE = 1_000_000
+"""Finished deliveries in the ledger of ``pickup_large``."""
 OURS = Peer(
     "redrive",
     str(HERE / "postgres.py"),
@@ -117,7 +120,11 @@ def run(mode: str, url: str, count: int, slots: int = 0, sink: ASink | None = No
         this = Run(database, count, slots, sink)
         job = JOBS.get(mode, "noop")
         figures: Figures = {"slots": slots}
-        if mode == "pickup":
+        if mode == "pickup_large":
+            growth_fill.prepare(database)
+            growth_fill.fill(database, LARGE, "stamp", finished=True)
+            growth_fill.settle(database)
+        if mode.startswith("pickup"):
             figures |= this.pickup()
         elif mode in ("enqueue", "enqueue_single"):
             figures |= this.enqueue(job)

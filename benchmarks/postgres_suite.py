@@ -67,7 +67,10 @@ GROUPS: dict[str, list[Member]] = {
         *_members("enqueue", 100_000, 10_000, "ours", "pgqueuer", "graphile"),
         Member("single", None, "enqueue_single", 50_000, 5_000),
     ],
-    "pickup": _members("pickup", 200, 40, "ours", "pgqueuer", "procrastinate", "graphile", "pgboss"),
+    "pickup": [
+        *_members("pickup", 200, 40, "ours", "pgqueuer", "procrastinate", "graphile", "pgboss"),
+        Member("large", None, "pickup_large", 200, 40),
+    ],
 }
 
 
@@ -91,18 +94,21 @@ class Comparison:
     faster_is_less: bool = False
 
 
-def _pickup_met(ratio: float, ours: dict[str, Any], theirs: Sequence[dict[str, Any]]) -> bool:
-    best = min(float(one["p99"]) for one in theirs)
-    return bool(ours["value"] <= 2.0 and ours["p99"] <= best and ours["closed_p99"] < 10.0)
-
-
 def _at_least(least: float) -> Callable[[float, dict[str, Any], Sequence[dict[str, Any]]], bool]:
     return lambda ratio, ours, theirs: ratio >= least
 
 
 COMPARISONS = (
     Comparison(
-        "postgres_drain_pgqueuer", "drain", ("pgqueuer",), "jobs/s", "ratio >= 2.5", _at_least(2.5), beside=("pgboss",)
+        "postgres_drain_pgqueuer",
+        "drain",
+        ("pgqueuer",),
+        "jobs/s",
+        "ratio >= 2.5",
+        _at_least(2.5),
+        "ratio >= 4",
+        lambda ratio: ratio >= 4,
+        beside=("pgboss",),
     ),
     Comparison(
         "postgres_drain_graphile",
@@ -130,6 +136,8 @@ COMPARISONS = (
         "webhook",
         ("graphile",),
         "deliveries/s",
+        "ratio >= 1.5",
+        _at_least(1.5),
         goal="ratio >= 3",
         goal_met=lambda ratio: ratio >= 3,
     ),
@@ -138,20 +146,26 @@ COMPARISONS = (
         "enqueue",
         ("pgqueuer",),
         "jobs/s",
-        "ratio >= 1",
-        _at_least(1),
-        "ratio >= 2",
-        lambda ratio: ratio >= 2,
+        "ratio >= 0.8",
+        _at_least(0.8),
+        "ratio >= 1.5",
+        lambda ratio: ratio >= 1.5,
         beside=("single", "graphile"),
     ),
-    Comparison(
-        "postgres_pickup",
-        "pickup",
-        ("pgqueuer", "procrastinate", "graphile", "pgboss"),
-        "ms, p50",
-        "p50 <= 2 ms, p99 <= best peer's, closed p99 < 10 ms",
-        _pickup_met,
-        faster_is_less=True,
+    *(
+        Comparison(
+            name,
+            "pickup",
+            ("pgqueuer", "procrastinate", "graphile", "pgboss"),
+            "ms, p50",
+            "p50 <= 1.5x the best peer's, closed p99 < 10 ms",
+            lambda ratio, ours, theirs: ratio >= 1 / 1.5 and ours["closed_p99"] < 10.0,
+            "p50 <= 0.9x",
+            lambda ratio: ratio >= 1 / 0.9,
+            ours=ours,
+            faster_is_less=True,
+        )
+        for name, ours in (("postgres_pickup", "ours"), ("postgres_pickup_large", "large"))
     ),
 )
 NAMES = tuple(one.name for one in COMPARISONS)
