@@ -11,7 +11,7 @@ from tests.acceptance.cli_rig import until
 
 from redrive import UNIQUE, JobSpec, Redrive
 from redrive.errors import Conflict, InvalidInput, TooMuchWaiting
-from redrive.producer.producer import LARGE_BATCH
+from redrive.producer.large_batch import LARGE_BATCH
 
 pytestmark = pytest.mark.promise("postgres-large-batches")
 

@@ -15,7 +15,6 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from redrive import tracing
-from redrive.domain.delivery import Decided, Enqueued
 from redrive.domain.identity import Key, Unique, from_text
 from redrive.domain.pending import IfPending
 from redrive.domain.policy import Policy
@@ -30,8 +29,9 @@ from redrive.process.running_job import running_job
 from redrive.process.threads import call_within
 from redrive.producer.hooks import Hooks
 from redrive.producer.job_spec import JobSpec, prepare
+from redrive.producer.large_batch import LARGE_BATCH, LargeBatch
 from redrive.producer.rejections import Rejections
-from redrive.producer.results import Job, Publication, created_jobs, jobs_of, publications_of
+from redrive.producer.results import Job, Publication, jobs_of, publications_of
 from redrive.worker.middleware import Chain
 
 if TYPE_CHECKING:
@@ -44,9 +44,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 MIB: Final = 1024 * 1024
 MOMENT_S: Final = 0.5
-LARGE_BATCH: Final = 500
-"""Number of jobs from which preparing them during the write saves more than its extra round trips cost."""
-FIRST_PART: Final = 70
 
 
 def _webhooks() -> ModuleType:
@@ -318,34 +315,16 @@ class Producer:
         return jobs
 
     def _enqueue(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> list[Job]:
-        batch = list(specs)
-        if connection is None and len(batch) >= LARGE_BATCH and (jobs := self._enqueue_parts(batch, allow_unknown)):
-            return jobs
-        order = self._job_order(batch, allow_unknown, connection)
+        specs = list(specs)
+        if connection is None and len(specs) >= LARGE_BATCH:
+            begun, batch = time.time_ns(), LargeBatch(specs, lambda part: self._job_order(part, allow_unknown, None))
+            if batch.store(self.ledger):
+                if not batch.duplicates and tracing.active is None:
+                    return batch.created
+                order = Accept(self.path, self.producer, batch.items)
+                return jobs_of(order.items, _traced(order, batch.results(), begun))
+        order = self._job_order(specs, allow_unknown, connection)
         return jobs_of(order.items, self._take(order, connection))
-
-    def _enqueue_parts(self, specs: list[JobSpec], allow_unknown: bool) -> list[Job] | None:
-        """Enqueue a large batch while preparing it. Return None if the ledger needs it in one piece."""
-        begun = time.time_ns()
-        items: list[NewDelivery] = []
-        expected: list[Job] = []
-
-        def parts() -> Iterator[Accept]:
-            items.clear()
-            while (first := len(items)) < len(specs):
-                # Start small, so that the server starts early. Doubling keeps the number of statements low.
-                order = self._job_order(specs[first : 2 * first + FIRST_PART], allow_unknown, None)
-                items.extend(order.items)
-                yield order
-            expected[:] = created_jobs(items)  # the server is still writing
-
-        duplicates = self.ledger.take_parts(parts)
-        if duplicates is None:
-            return None
-        if not duplicates and tracing.active is None:
-            return expected
-        results = [duplicates.get(n) or Enqueued(0, item.delivery_id, Decided.CREATED) for n, item in enumerate(items)]
-        return jobs_of(items, _traced(Accept(self.path, self.producer, items), results, begun))
 
     async def enqueue_async(self, handler: str, payload: Any = None, **arguments: Any) -> Job:
         """Enqueue a job without blocking the event loop.

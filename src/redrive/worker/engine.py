@@ -33,6 +33,7 @@ _STUCK_S: Final = 0.25
 _SMALL_CLAIM: Final = 100
 """Size below which a claim is not split, because its fixed cost outweighs the overlap."""
 _GATHER_S: Final = 0.002
+"""Seconds that short attempts get to finish before the next claim, so that a backlog is claimed in full batches."""
 LAST_S: Final = 1.0
 """Seconds allowed after the drain timeout for recording outcomes."""
 MOMENT_S: Final = 0.5
@@ -120,7 +121,6 @@ class Worker:
         )
         self.tally = self._slots.tally
         self._stopping = asyncio.Event()
-        self._drained = asyncio.Event()
         self._lease_us = int(settings.lease_s * 1e6)
         self._worker = 0
         self._closer: Closer
@@ -247,7 +247,7 @@ class Worker:
                     self._ask_ahead(len(leases))
                 self._begin(leases)
                 if is_more_due and self._asked is None and not asked.spare:
-                    await self._gather_room()
+                    await self._slots.wait_until_empty(_GATHER_S)
                 elif not (is_more_due or asked.spare):
                     if not leases and await self._is_over(claimed, until_idle):
                         return
@@ -299,14 +299,6 @@ class Worker:
         if (wanted := self._room(beginning)) >= min(_SMALL_CLAIM, self._settings.slots):
             self._send_claim(wanted, self._claimable())
 
-    async def _gather_room(self) -> None:
-        """Give short attempts a moment to finish, so that a backlog is claimed in full batches."""
-        if self._slots.busy:
-            self._drained.clear()
-            timer = asyncio.get_running_loop().call_later(_GATHER_S, self._drained.set)
-            await self._drained.wait()
-            timer.cancel()
-
     def _send_claim(
         self,
         wanted: int,
@@ -348,7 +340,6 @@ class Worker:
         self._heartbeat.renew()
 
     def _emptied(self) -> None:
-        self._drained.set()
         if self.burst.bounded:
             self.burst.busy()
             self._mechanism.hint()

@@ -75,6 +75,7 @@ class Slots:
         self.running: dict[tuple[int, int], Running] = {}
         self.stuck = StuckAttempts(handlers, count)
         self.freed = asyncio.Event()
+        self._empty = asyncio.Event()
         self.tally = Tally()
 
     @property
@@ -103,6 +104,16 @@ class Slots:
     def busy(self) -> bool:
         """Whether any attempt is running."""
         return bool(self.running)
+
+    async def wait_until_empty(self, within_s: float) -> None:
+        """Wait up to ``within_s`` seconds for all running attempts to finish."""
+        if self.running:
+            self._empty.clear()
+            timer = asyncio.get_running_loop().call_later(within_s, self._empty.set)
+            try:
+                await self._empty.wait()
+            finally:
+                timer.cancel()
 
     def all_stuck_since(self, since: float) -> bool:
         """Return whether all running attempts, if any, were found stuck past their timeout by the time ``since``."""
@@ -186,6 +197,7 @@ class Slots:
         self.freed.set()
         self._ended(entry.lease)
         if not self.running:
+            self._empty.set()
             self._emptied()
 
     async def _execute(self, entry: Running) -> None:

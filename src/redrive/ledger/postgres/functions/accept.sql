@@ -42,8 +42,13 @@ BEGIN
     PERFORM set_config('lock_timeout', CASE WHEN mode & 4 = 4 THEN '50ms' ELSE '1s' END, true);
   END IF;
   IF n = 1 AND policies = '{}' AND NOT limited THEN
-    seq := {schema}.accept_new_1(kinds::json -> 0, keys::json ->> 0, ids, hashes, payloads, now_us);
-    IF seq IS NOT NULL THEN
+    -- The short path for the most common call, a single new job. It needs no subtransaction.
+    seq := nextval('{schema}.delivery_seq');
+    dealt := ARRAY[seq];
+    INSERT INTO {schema}.identity (seq, first_seen, delivery_id, payload_hash) VALUES (dealt[1], now_us, ids, hashes)
+    ON CONFLICT (delivery_id) DO NOTHING;
+    IF FOUND THEN
+      PERFORM {schema}.insert_alike_1(kinds::json -> (kind[1] - 1), dealt, keys::json, ids, hashes, payloads, ends, now_us);
       IF mode & 2 = 2 THEN
         PERFORM pg_notify('{schema}', '');
       END IF;
@@ -83,7 +88,10 @@ BEGIN
         )
         SELECT coalesce(array_agg(new.seq), '{}') INTO fresh FROM new;
       END IF;
-      IF fresh <> '{}' THEN
+      IF cardinality(fresh) = n AND n > 0 AND kind[1] = ALL (kind) THEN
+        PERFORM {schema}.insert_alike_1(kinds::json -> (kind[1] - 1), dealt, keys::json, ids, hashes, payloads, ends,
+                                        now_us);
+      ELSIF fresh <> '{}' THEN
         PERFORM {schema}.insert_deliveries_1(kinds::json, kind, dealt, fresh, keys::json, ids, hashes, payloads, ends,
                                              now_us);
       END IF;
@@ -175,32 +183,33 @@ BEGIN
 END
 $$;
 
--- Insert a single delivery and return its seq, or return null if its ID exists. This is the short path of accept_2 for
--- the most common call. It needs no subtransaction, and its statements start much faster than those for a batch.
-CREATE OR REPLACE FUNCTION {schema}.accept_new_1(kind json, key text, id bytea, hash bytea, payload bytea, now_us bigint)
-RETURNS bigint LANGUAGE plpgsql AS $$
+-- Insert deliveries that are all new and of one kind, which needs no join. See insert_deliveries_1.
+CREATE OR REPLACE FUNCTION {schema}.insert_alike_1(kind json, dealt bigint[], keys json, ids bytea, hashes bytea,
+                                                   payloads bytea, ends int[], now_us bigint)
+RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-  k       constant {schema}.delivery_kind := json_populate_record(NULL::{schema}.delivery_kind, kind);
-  due_at  constant bigint := coalesce(k.due, now_us + coalesce(k.delay, 0));
-  ends_at constant bigint := coalesce(k.deadline, greatest(due_at, now_us) + k.max_age);
-  new_seq constant bigint := nextval('{schema}.delivery_seq');
+  k        constant {schema}.delivery_kind := json_populate_record(NULL::{schema}.delivery_kind, kind);
+  wide     constant int := length(hashes) / cardinality(dealt);
+  due_at   constant bigint := coalesce(k.due, now_us + coalesce(k.delay, 0));
+  ends_at  constant bigint := coalesce(k.deadline, greatest(due_at, now_us) + k.max_age);
+  of_share bigint := k.share;
 BEGIN
-  INSERT INTO {schema}.identity (seq, first_seen, delivery_id, payload_hash) VALUES (new_seq, now_us, id, hash)
-  ON CONFLICT (delivery_id) DO NOTHING;
-  IF NOT FOUND THEN
-    RETURN NULL;
+  IF of_share IS NULL THEN
+    of_share := {schema}.share_of(k.tenant);
   END IF;
   INSERT INTO {schema}.delivery (seq, policy_version, deadline_at, first_queued_at, first_due_at, max_attempts,
                                  envelope_version, first_hold, delivery_id, payload_hash, handler, tenant, scope,
                                  destination, key, content_type, payload, parent, if_pending)
-  VALUES (new_seq, k.policy_version, ends_at, now_us, due_at, k.max_attempts, k.envelope_version, coalesce(k.hold, 0),
-          id, hash, k.handler, k.tenant, k.scope, coalesce(k.destination, ''), key, k.content_type, payload,
-          decode(k.parent, 'hex'), k.if_pending);
+  SELECT dealt[i.o], k.policy_version, ends_at, now_us, due_at, k.max_attempts, k.envelope_version, coalesce(k.hold, 0),
+         substr(ids, 16 * i.o::int - 15, 16), substr(hashes, wide * (i.o::int - 1) + 1, wide), k.handler, k.tenant,
+         k.scope, coalesce(k.destination, ''), i.key, k.content_type,
+         substr(payloads, coalesce(ends[i.o - 1], 0) + 1, ends[i.o] - coalesce(ends[i.o - 1], 0)),
+         decode(k.parent, 'hex'), k.if_pending
+  FROM json_array_elements_text(keys) WITH ORDINALITY i (key, o);
   INSERT INTO {schema}.delivery_state (seq, route, flow, share, deadline_at, available_at, fence, generation, attempt,
                                        max_attempts, lane, priority, disposition, hold, stage)
-  VALUES (new_seq, k.route, k.flow, coalesce(k.share, {schema}.share_of(k.tenant)), ends_at, due_at, 0, 0, 0,
-          k.max_attempts, 0, k.priority, 0, coalesce(k.hold, 0), (due_at > now_us)::int);
-  RETURN new_seq;
+  SELECT unnest(dealt), k.route, k.flow, of_share, ends_at, due_at, 0, 0, 0, k.max_attempts, 0, k.priority, 0,
+         coalesce(k.hold, 0), (due_at > now_us)::int;
 END
 $$;
 
