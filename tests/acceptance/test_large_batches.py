@@ -95,3 +95,20 @@ def test_concurrent_batches_in_opposite_orders_create_each_job_once(app):
     with ThreadPoolExecutor(2) as threads:
         results = list(threads.map(app.enqueue_many, [batch(), batch()[::-1]]))
     assert sum(job.created for jobs in results for job in jobs) == stored(app) == LARGE_BATCH
+
+
+def test_the_commit_may_wait_longer_than_a_part(app, database):
+    """A deferred trigger stands in for the lock that serializes commits with NOTIFY."""
+    with psycopg.connect(database, autocommit=True) as conn, ThreadPoolExecutor(1) as thread:
+        conn.execute(
+            "CREATE FUNCTION redrive.wait() RETURNS trigger LANGUAGE plpgsql AS"
+            " 'BEGIN PERFORM pg_advisory_xact_lock(7); RETURN NULL; END';"
+            " CREATE CONSTRAINT TRIGGER wait AFTER INSERT ON redrive.delivery INITIALLY DEFERRED"
+            " FOR EACH ROW WHEN (NEW.key = '0') EXECUTE FUNCTION redrive.wait(); SELECT pg_advisory_lock(7)"
+        )
+        jobs = thread.submit(app.enqueue_many, batch())
+        waited = "SELECT 1 FROM pg_stat_activity WHERE query = 'COMMIT' AND wait_event = 'advisory'"
+        until(lambda: jobs.done() or conn.execute(waited + " AND now() - query_start > '200 ms'").fetchall())
+        conn.execute("SELECT pg_advisory_unlock(7)")
+        assert len(jobs.result(30)) == LARGE_BATCH
+        conn.execute("DROP FUNCTION redrive.wait CASCADE")

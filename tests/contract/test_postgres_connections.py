@@ -13,6 +13,8 @@ import pytest
 from tests.acceptance.cli_rig import until
 from tests.contract.harness import JOB, LEASE, work
 
+from redrive.domain.delivery import Closed, Closing
+from redrive.domain.outcome import DELIVERED
 from redrive.domain.ports import Wants
 from redrive.ledger.base import Accept
 from redrive.ledger.opening import create
@@ -110,3 +112,27 @@ def test_heartbeats_keep_their_own_connection_only_while_leases_are_held(admin, 
         until(lambda: count(admin) == 2)
         ledger.extend_sync(worker, [], LEASE)
         until(lambda: count(admin) == 1)
+
+
+@pytest.mark.parametrize("notify", ["on", "off"])
+def test_a_busy_worker_shares_its_connection_when_the_server_refuses_more(postgres, admin, database, notify):
+    with closing(PostgresLedger(f"{database}?notify={notify}", "test")) as ledger, postgres.connect() as other:
+        worker = asyncio.run(ledger.register_worker("w", [JOB]))
+        if notify == "on":
+            listening(ledger)
+        backend(ledger)
+        until(lambda: count(admin) == 1)
+        other.execute(f'ALTER DATABASE "{admin.info.dbname}" ALLOW_CONNECTIONS false')
+        try:
+            ledger._transactions.connections._busy_until = float("inf")
+            ledger.take(Accept("library", "tests", [work("a")]), {})
+            (lease,) = asyncio.run(ledger.claim(worker, [JOB], Wants(1), LEASE)).leases
+            with ThreadPoolExecutor(4) as threads:
+                beats = threads.map(lambda _: ledger.extend_sync(worker, [(lease.seq, lease.fence)], LEASE), range(4))
+                assert len(set(threads.map(lambda _: backend(ledger), range(20)))) == 1
+                assert not any(beat.lost for beat in beats)
+            assert asyncio.run(ledger.close_attempts(worker, [Closing.of(lease, DELIVERED, 0.0, 1)])) == [
+                Closed.APPLIED
+            ]
+        finally:
+            other.execute(f'ALTER DATABASE "{admin.info.dbname}" ALLOW_CONNECTIONS true')

@@ -106,7 +106,7 @@ def prepare(
         _JSON,
         scope,
         CURRENT if known is None else known.write_version,
-        spec.priority,
+        int(spec.priority),
         0 if spec.delay is None else duration_us(spec.delay, "delay"),
         None if spec.at is None else _at(spec.at, clock),
         _NOT_HELD,

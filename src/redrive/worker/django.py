@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import sys
-from contextlib import AbstractContextManager
+from contextlib import ContextDecorator
 from typing import Any, Final
 
 _log = logging.getLogger("redrive.jobs")
@@ -22,12 +22,12 @@ def _database() -> Any:
     return sys.modules.get("django.db") if conf is not None and conf.settings.configured else None
 
 
-def fresh_connections() -> AbstractContextManager[None]:
+def fresh_connections() -> _FreshConnections:
     """Close this thread's broken or expired connections before and after a sync handler."""
     return _FRESH
 
 
-class _FreshConnections:
+class _FreshConnections(ContextDecorator):
     def __enter__(self) -> None:
         _close_old()
 

@@ -60,6 +60,9 @@ class OrderWriter:
         self._uncounted: Counter[str] = Counter()
         self._lock = threading.Lock()
 
+    def close(self) -> None:
+        """Do nothing. The connections belong to the ledger's pool."""
+
     def stored(self, policies: Iterable[int]) -> bool:
         """Return whether these policy versions are known to be stored."""
         return self._stored.issuperset(policies)

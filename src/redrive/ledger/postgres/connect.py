@@ -298,6 +298,12 @@ def lost(exc: BaseException) -> bool:
     return state is not None and (state == "" or state[:2] == "08" or state[:3] == "57P" or state in ("25P03", "25006"))
 
 
+def was_refused(exc: BaseException) -> bool:
+    """Return whether a new connection was rejected, as by a full server, rather than timing out or breaking later."""
+    cause = exc.__cause__
+    return getattr(cause, "pgconn", None) is not None and not isinstance(cause, driver().errors.ConnectionTimeout)
+
+
 def _message(exc: BaseException) -> str:
     diag = getattr(exc, "diag", None) or getattr(getattr(exc, "orig", None), "diag", None)
     primary = getattr(diag, "message_primary", None)

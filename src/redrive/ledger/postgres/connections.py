@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
 
-from redrive.errors import LedgerBusy, LedgerError
-from redrive.ledger.postgres.connect import PostgresUrl, connect, lost, refusal, translate
+from redrive.errors import LedgerBusy, LedgerError, LedgerUnavailable
+from redrive.ledger.postgres.connect import PostgresUrl, connect, lost, refusal, translate, was_refused
 from redrive.ledger.postgres.statements import text_of
 from redrive.process import fork
 from redrive.process.threads import DaemonExecutor
@@ -26,7 +26,9 @@ BUSY_REQUESTS: Final = 20
 BUSY_S: Final = 30.0
 """Seconds for which a process stays busy, and keeps its additional connections."""
 SHARE_S: Final = 0.02
-"""Seconds that a request of a quiet process waits for the shared connection before it opens another."""
+"""Seconds that a request waits for the shared connection before it opens another."""
+REFUSED_S: Final = 2.0
+"""Seconds for which requests wait for an open connection after the server has refused a new one."""
 PLANS_S: Final = 30.0
 """Seconds after which a session discards its cached query plans, which go stale as tables change size."""
 PLAN_LOOK_S: Final = 1.0
@@ -68,7 +70,7 @@ class Session(NamedTuple):
 
 
 class Lender(Protocol):
-    """The owner of a connection that stays open anyway, and that others may use."""
+    """The owner of the LISTEN connection, which is always open and can also run statements."""
 
     @property
     def connected(self) -> bool:
@@ -81,11 +83,16 @@ class Lender(Protocol):
         """End a loan. The borrower has closed the connection if it is unusable."""
 
 
+_Loan = tuple[Session, Lender | None]
+"""A connection in use, and its owner if that is not the pool."""
+
+
 class Connections:
     """A connection pool that connects on demand, keeps up to ``keep`` idle connections and drops broken ones.
 
-    While the process is quiet, its threads take turns on one connection, which is the ``lender``'s if there is one. It
-    counts as busy after a burst of requests, or when a request has waited ``SHARE_S`` for its turn.
+    Threads take turns on one connection, the LISTEN connection if there is one, until the process becomes busy: after a
+    burst of requests, or when a request has waited ``SHARE_S`` for its turn. They also take turns if the server refuses
+    more connections.
     """
 
     def __init__(self, url: PostgresUrl, keep: int) -> None:
@@ -96,22 +103,21 @@ class Connections:
         self._in_use = 0
         self._changed = threading.Condition(threading.Lock())
         self._requests: deque[float] = deque([float("-inf")], BUSY_REQUESTS)
-        self._busy_until = 0.0
+        self._busy_until = self._refused_until = 0.0
         self._closed = False
         self.lender: Lender | None = None
 
     @contextlib.contextmanager
     def use(self, *, fresh: bool = False) -> Iterator[psycopg.Connection[Any]]:
-        """Borrow a connection with no open transaction. ``fresh`` forces a new connection.
+        """Borrow a connection with no open transaction. ``fresh`` prefers a new connection to an open one.
 
         Driver errors are re-raised as redrive errors, and constraint violations as
         :class:`~redrive.errors.LedgerCorrupt`.
         """
         if self._closed:
             raise LedgerError("the ledger is closed")
-        lender = None if fresh else self._lender_if_quiet()
-        borrowed = None if lender is None else self._borrow(lender)
-        conn, plans = session = borrowed or self._acquire(fresh=fresh)
+        session, lender = self._acquire(fresh=fresh)
+        conn, plans = session
         try:
             if not self._url.pooled:  # a pooler does not keep session settings
                 plans.refresh(conn)
@@ -124,45 +130,73 @@ class Connections:
                 raise
             raise error from exc
         finally:
-            if lender is None or borrowed is None:
+            if lender is None:
                 self._release(session)
             else:
                 lender.take_back()
 
-    def _lender_if_quiet(self) -> Lender | None:
-        """Count a request, and return the lender if the request should use its connection."""
-        now, lender = time.monotonic(), self.lender
+    def _acquire(self, *, fresh: bool) -> _Loan:
+        now = time.monotonic()
         self._requests.append(now)
         if now - self._requests[0] < 1.0:
             self._busy_until = now + BUSY_S
-        return lender if now >= self._busy_until and lender is not None and lender.connected else None
-
-    def _borrow(self, lender: Lender) -> Session | None:
-        self.expire_connections(0.0)
-        session = lender.lend(SHARE_S)
-        if session is None and lender.connected:
-            self._busy_until = time.monotonic() + BUSY_S
-        return session
-
-    def _acquire(self, *, fresh: bool) -> Session:
-        with self._changed:
-            may_wait = not fresh and self._in_use > 0 and time.monotonic() >= self._busy_until
-            if may_wait and not self._changed.wait_for(lambda: self._idle, SHARE_S):
-                self._busy_until = time.monotonic() + BUSY_S
-            self._in_use += 1
-            if self._idle and not fresh:
-                return self._idle.pop()[0]
+        if not fresh and (loan := self._reuse(now)):
+            return loan
         try:
-            return Session(connect(self._url), QueryPlans(self._url.schema))
-        except BaseException:
-            self._release(None)
+            session = Session(connect(self._url), QueryPlans(self._url.schema))
+        except LedgerUnavailable as exc:
+            if not was_refused(exc):
+                raise
+            # The server may have no free connections, so take turns on those that are open.
+            self._refused_until = time.monotonic() + REFUSED_S
+            if loan := self._wait_for_turn(REFUSED_S):
+                return loan
             raise
+        with self._changed:
+            self._in_use += 1
+        return session, None
 
-    def _release(self, session: Session | None) -> None:
+    def _reuse(self, now: float) -> _Loan | None:
+        """Return an open connection, or None if the request should open another."""
+        if now < self._refused_until:
+            return self._wait_for_turn(REFUSED_S)
+        if now < self._busy_until:
+            return self._pop_idle(0.0)
+        if self._can_borrow():
+            self.expire_connections(0.0)
+        loan = self._wait_for_turn(SHARE_S)
+        if loan is None and (self._in_use or self._can_borrow()):
+            self._busy_until = now + BUSY_S
+        return loan
+
+    def _can_borrow(self) -> bool:
+        return (lender := self.lender) is not None and lender.connected
+
+    def _wait_for_turn(self, within_s: float) -> _Loan | None:
+        """Wait for one of the open connections. Return None at once if there are none."""
+        end = time.monotonic() + within_s
+        while not (loan := self._pop_idle(0.0)) and (left := end - time.monotonic()) > 0:
+            if (lender := self.lender) is not None and lender.connected:
+                if session := lender.lend(min(left, SHARE_S)):
+                    return session, lender
+            elif not self._in_use:
+                return self._pop_idle(0.0)
+            elif loan := self._pop_idle(min(left, SHARE_S)):
+                break
+        return loan
+
+    def _pop_idle(self, within_s: float) -> _Loan | None:
+        with self._changed:
+            if not self._idle and not (within_s and self._changed.wait_for(lambda: self._idle, within_s)):
+                return None
+            self._in_use += 1
+            return self._idle.pop()[0], None
+
+    def _release(self, session: Session) -> None:
         now = time.monotonic()
         with self._changed:
             self._in_use -= 1
-            if session is not None and not session.conn.closed:
+            if not session.conn.closed:
                 self._idle.append((session, now))
                 self._changed.notify()
             self._trim(0 if self._closed else self._keep if now < self._busy_until else 1, now - BUSY_S)

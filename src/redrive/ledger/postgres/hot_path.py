@@ -11,17 +11,19 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from redrive.domain import identity
 from redrive.domain.delivery import Closed, Closing, Lease, leases_of
 from redrive.domain.ports import Claimed, Extended, Granted, Wants, unheard
+from redrive.errors import LedgerUnavailable
 from redrive.ledger.lifecycle import failure_batches
 from redrive.ledger.lifecycle.cancelled_claims import Leftovers
 from redrive.ledger.lifecycle.failure_batches import Failure, Verdict
 from redrive.ledger.postgres import close as closing
-from redrive.ledger.postgres.connect import state_of
+from redrive.ledger.postgres.connect import state_of, was_refused
 from redrive.ledger.postgres.connections import Dedicated
 from redrive.ledger.postgres.round_robin import Turns, read
 from redrive.ledger.postgres.statements import array
 from redrive.ledger.postgres.transact import Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
+from redrive.process.threads import to_daemon_thread
 
 if TYPE_CHECKING:
     import psycopg
@@ -48,8 +50,9 @@ class HotPath:
         self._claims = Dedicated(url, "claim", transactions.connections)
         self._closes = Dedicated(url, "close", transactions.connections)
         self._beats = Dedicated(url, "beat")
-        """Keeps a connection while leases are held, so that a server without free connections cannot expire them."""
-        self._idle_beats = Dedicated(url, "beat", transactions.connections)
+        """Keeps a connection while leases are held, so that heartbeats do not compete for one."""
+        self._pooled_beats = Dedicated(url, "beat", transactions.connections)
+        """Used without leases, or if the server has no connection for ``_beats``."""
         self._seen: dict[int, int] = {}
         """The latest ``started_at`` that each of this process's workers was given."""
         self._unsure: set[int] = set()
@@ -65,7 +68,7 @@ class HotPath:
 
     def close(self) -> None:
         """Finish queued work and close the connections."""
-        for thread in (self._claims, self._closes, self._beats, self._idle_beats):
+        for thread in (self._claims, self._closes, self._beats, self._pooled_beats):
             thread.close()
 
     async def claim(
@@ -204,16 +207,19 @@ class HotPath:
             return self._statement(conn, "close", work, framed=True)
 
     async def extend(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> set[int]:
-        return (await self._beats_for(leases).run(self._extending(worker, leases, lease_us))).lost
+        return (await to_daemon_thread(self.extend_sync, worker, leases, lease_us)).lost
 
     def extend_sync(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> Extended:
-        return self._beats_for(leases).call(self._extending(worker, leases, lease_us))
-
-    def _beats_for(self, leases: Sequence[tuple[int, int]]) -> Dedicated:
-        if leases:
-            return self._beats
-        self._beats.expire_connections(0.0)
-        return self._idle_beats
+        work = self._extending(worker, leases, lease_us)
+        if not leases:
+            self._beats.expire_connections(0.0)
+            return self._pooled_beats.call(work)
+        try:
+            return self._beats.call(work)
+        except LedgerUnavailable as exc:
+            if not was_refused(exc):
+                raise
+        return self._pooled_beats.call(work)
 
     def _extending(
         self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int

@@ -14,6 +14,7 @@ from redrive.ledger.base import Accept, MergingAccept
 from redrive.ledger.postgres import accept
 from redrive.ledger.postgres.connect import state_of
 from redrive.ledger.postgres.tx import PsycopgTx
+from redrive.ledger.statements import sql
 
 
 class NeedsOneStatement(Exception):
@@ -31,6 +32,7 @@ def accept_parts(tx: PsycopgTx, environment: str, parts: Iterable[Accept], mode:
                     raise NeedsOneStatement
                 pending[first] = accept.send(tx, environment, part, mode | accept.BRIEF)
                 first += len(part.items)
+            tx.post(sql("default_lock_timeout"))  # a commit that notifies may have to wait for another
     except Exception as exc:
         if (state_of(exc) or "").startswith(("55P03", "40")):  # a lock timeout or deadlock
             raise NeedsOneStatement from None

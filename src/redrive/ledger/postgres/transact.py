@@ -24,7 +24,9 @@ T = TypeVar("T")
 PATIENCE_S: Final = 10.0
 """Seconds to keep retrying an unreachable server before raising."""
 KEPT: Final = 4
-"""Threads for asynchronous calls. The pool keeps a connection for each, and for claims, outcomes and enqueues."""
+"""Number of threads for asynchronous calls."""
+MAX_IDLE: Final = KEPT + 3
+"""Idle connections that a busy process keeps: one for each of those threads, and for claims, outcomes and enqueues."""
 _FIRST_S: Final = 0.05
 
 
@@ -50,7 +52,7 @@ class Transactions:
 
     def begin_anew(self) -> None:
         """Start a new connection pool, as a forked child must."""
-        self.connections = Connections(self.url, KEPT + 3)
+        self.connections = Connections(self.url, MAX_IDLE)
 
     def expire_connections(self, idle_s: float) -> None:
         """Close the connections that have been unused for ``idle_s`` seconds."""

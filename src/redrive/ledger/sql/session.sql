@@ -37,6 +37,9 @@ SELECT set_config('synchronous_commit', CASE current_setting('synchronous_commit
        set_config('plan_cache_mode', 'force_custom_plan', true),
        set_config('redrive.now', $1::text, true)
 
+-- name: default_lock_timeout (postgres)
+SELECT set_config('lock_timeout', '10s', true)
+
 -- name: transaction_id (postgres)
 SELECT pg_current_xact_id_if_assigned()::text
 

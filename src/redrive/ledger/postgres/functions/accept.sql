@@ -35,7 +35,7 @@ DECLARE
   over     record;
   flagged  bigint := 0;
   limited  boolean := ceilings AND {schema}.ceilings_1();
-  hopeful  boolean := n >= 50 AND NOT limited;   -- first assume that every ID is new, and that one pass is enough
+  assume_new boolean := n >= 50 AND NOT limited;   -- on the first pass only
 BEGIN
   PERFORM {schema}.check_environment(env);
   IF mode & 12 > 0 THEN
@@ -70,8 +70,8 @@ BEGIN
         ON CONFLICT (version) DO NOTHING;
       END IF;
       dealt := ARRAY(SELECT nextval('{schema}.delivery_seq') FROM unnest(kind));
-      -- IDs are inserted in order to avoid deadlocks. ON CONFLICT looks up each one first, which a large batch skips.
-      IF hopeful THEN
+      -- IDs are inserted in order to avoid deadlocks. A plain insert is faster, because ON CONFLICT looks up each ID.
+      IF assume_new THEN
         INSERT INTO {schema}.identity (seq, first_seen, delivery_id, payload_hash)
         SELECT dealt[o], now_us, substr(ids, 16 * o - 15, 16), substr(hashes, wide * (o - 1) + 1, wide)
         FROM generate_series(1, n) o ORDER BY 3;
@@ -147,11 +147,11 @@ BEGIN
       WHEN SQLSTATE 'RD001' THEN
         NULL;  -- rolled back; retry without the rejected calls
       WHEN unique_violation THEN
-        IF NOT hopeful THEN
+        IF NOT assume_new THEN
           RAISE;
         END IF;
     END;
-    hopeful := false;
+    assume_new := false;
   END LOOP;
   IF mode & 2 = 2 THEN
     PERFORM pg_notify('{schema}', '');

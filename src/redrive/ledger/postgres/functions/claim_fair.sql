@@ -260,14 +260,16 @@ CREATE OR REPLACE FUNCTION {schema}.select_from_flow_1(INOUT c {schema}.claim, o
                                                        of_share bigint, of_flow bigint, limits text, amount int)
 LANGUAGE plpgsql AS $$
 DECLARE
-  tightest constant int := {schema}.tightest_1(limits, c.gates, c.gate_rooms);
-  places   tid[];
-  seqs     bigint[];
+  gate   bigint;
+  places tid[];
+  seqs   bigint[];
 BEGIN
-  IF c.gate_rooms[tightest] < amount THEN
-    c.exhausted := c.exhausted || c.gates[tightest];
-    amount := c.gate_rooms[tightest];
-  END IF;
+  FOREACH gate IN ARRAY coalesce(string_to_array(limits, ',')::bigint[], '{}') LOOP
+    IF c.gate_rooms[array_position(c.gates, gate)] < amount THEN
+      c.exhausted := c.exhausted || gate;
+      amount := c.gate_rooms[array_position(c.gates, gate)];
+    END IF;
+  END LOOP;
   IF amount > 0 THEN
     -- SKIP LOCKED does not skip our own locks, so exclude the rows already selected.
     SELECT array_agg(d.ctid), array_agg(d.seq) INTO places, seqs FROM (
