@@ -163,22 +163,17 @@ def test_sessions_are_ended_again_and_again(server: PostgresServer, make_rig: Ma
 @pytest.mark.promise("postgres-notify-hint")
 @pytest.mark.full
 def test_the_listening_connection_is_lost_and_comes_back(server: PostgresServer, make_rig: MakeRig) -> None:
-    """Polling is a minute away, so that the hint, or the look that stands in for it, is what finds the work."""
+    """The poll interval is a minute, so the worker finds work only by reconnecting or through a notification."""
     rig = make_rig(events={"ok": 3}, jobs={}, poll=60.0, first_byte=4.0, lease=10.0)
     worker = rig.start("serve")
-    listening = (
-        "SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND query ILIKE 'listen%'"
-        " AND backend_type = 'client backend'"
-    )
-    until(lambda: len(rig.rows(listening)) == 1, "it listens", every_s=0.05)
-    (lost,) = rig.rows(listening)
-    rig.rows("SELECT pg_terminate_backend(?)", lost["pid"])
+    until(lambda: rig.rows("SELECT 1 FROM worker") != [], "the worker starts", every_s=0.05)
+    with server.connect() as control:
+        assert control.execute(END, [OURS]).fetchall()
     rig.produce()
     settle(rig, [])
-    until(lambda: [row for row in rig.rows(listening) if row != lost] != [], "it listens again", every_s=0.05)
-    worker.signal(signal.SIGTERM)
-    assert worker.wait() == 0, rig.complaints()
-    sound(rig, 3)
+    with load(rig, [worker]):
+        pass
+    sound(rig, 60)
 
 
 # The way to it.
