@@ -29,6 +29,7 @@ from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
 from redrive.insight.why import Insight
 from redrive.ledger.maintenance.purge import purge
 from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.ledger.sqlite.statements import numbered
 from redrive.ledger.statements import bare, sql, steady, texts
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.ledger.tx import Tx, int_array
@@ -89,27 +90,32 @@ def test_what_failed_again_in_a_redrive_is_looked_for_from_its_start_on(desk: De
     assert (operations.dead(chosen).items, operations.dead_counts(chosen)) == ([], [])
 
 
+def explain(desk: Desk, name: str) -> str:
+    """Return a statement that shows the query plan of the named statement."""
+    if desk.dialect == "sqlite":
+        return numbered(f"EXPLAIN QUERY PLAN {bare(texts('sqlite')[name])}")
+    return f"EXPLAIN {bare(texts('postgres')[name])}"
+
+
 def test_a_report_reads_by_its_index_what_failed_again_and_what_was_skipped(desk: Desk) -> None:
     """It is read every few seconds while somebody watches, and most of a large redrive is delivered."""
-    text = bare(texts("sqlite" if desk.dialect == "sqlite" else "postgres")["redrive_reasons"])
+    statement = explain(desk, "redrive_reasons")
 
     def explained(tx: Tx) -> str:
         steady(tx)
-        how = "EXPLAIN QUERY PLAN" if desk.dialect == "sqlite" else "EXPLAIN"
-        return str(tx.rows(f"{how} {text}", (1,)))
+        return str(tx.rows(statement, (1,)))
 
     assert "redrive_item_reasons" in desk.ledger.read_sync(explained)
 
 
 def test_what_another_redrive_has_is_looked_up_by_delivery(desk: Desk) -> None:
     """Each step asks that, and each part of a new plan; another may have 100,000 that nobody has counted yet."""
-    text = bare(texts("sqlite" if desk.dialect == "sqlite" else "postgres")["redrive_others"])
-    how = "EXPLAIN QUERY PLAN" if desk.dialect == "sqlite" else "EXPLAIN"
+    statement = explain(desk, "redrive_others")
 
     def explained(tx: Tx, now: int) -> str:
         if desk.dialect != "sqlite":  # discard statistics that earlier tests left in the shared schema
             tx.rows("UPDATE pg_class SET reltuples = -1, relpages = 0 WHERE relname = 'redrive_item' RETURNING 1", ())
-        return str(tx.rows(f"{how} {text}", (int_array(tx, range(200)), now, 1)))
+        return str(tx.rows(statement, (int_array(tx, range(200)), now, 1)))
 
     told = desk.ledger.transact_sync(explained)
     assert "redrive_item_by_delivery" in told

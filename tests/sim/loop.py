@@ -22,6 +22,7 @@ from redrive import Redrive
 from redrive.ledger.postgres.ledger import PostgresLedger
 from redrive.ledger.postgres.polling import LOOK_S
 from redrive.ledger.sqlite.ledger import SqliteLedger
+from redrive.process.threads import DaemonExecutor
 
 T = TypeVar("T")
 EPOCH_US = 1_750_000_000_000_000
@@ -109,6 +110,8 @@ def virtual_time(monkeypatch: pytest.MonkeyPatch, seed: int) -> Iterator[Virtual
     with monkeypatch.context() as patched:
         for name in _LEASE_CLOCKS:
             patched.setattr(f"redrive.worker.{name}.lease_clock", loop.time)
+        # ``start`` bypasses the loop, whose clock would advance while the thread works.
+        patched.setattr(DaemonExecutor, "start", lambda executor, function: loop.run_in_executor(executor, function))
         try:
             yield loop
         finally:

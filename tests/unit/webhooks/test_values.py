@@ -362,7 +362,7 @@ def test_json_bytes_accepted(body: bytes) -> None:
         (b"[" * (MAX_DEPTH + 1) + b"]" * (MAX_DEPTH + 1), "nested deeper"),
         (b'{"a":' * 100 + b"1" + b"}" * 100, "nested deeper"),
         (b"[" * 500_000, "nested deeper"),
-        (b'{\n "a": 1,\n}', "at line 3, column"),
+        (b'{\n "a": 1\n "b": 2}', "at line 3, column"),
         (b" \n", "the payload is not JSON: it is empty"),
         (b'["x",' * 100_000, "nested deeper"),
     ],
