@@ -11,6 +11,7 @@ import socket
 import subprocess
 import sys
 import time
+import warnings
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -115,7 +116,13 @@ class _Forked:
 
         self._process = multiprocessing.get_context("fork").Process(target=main)
         with ThreadPoolExecutor(1) as thread:  # a new thread has no event loop or thread-local connections
-            thread.submit(self._process.start).result()
+            thread.submit(self._start).result()
+
+    def _start(self) -> None:
+        # From Python 3.15, a test suite that turns warnings into errors would fail here, after the child has started.
+        with warnings.catch_warnings():
+            warnings.filterwarnings("ignore", "This process .* is multi-threaded", DeprecationWarning)
+            self._process.start()
 
     def poll(self) -> int | None:
         return self._process.exitcode
