@@ -188,6 +188,18 @@ def test_all_matching_uses_the_time_that_the_list_filtered_by(here: Night) -> No
     assert [letter.delivery for letter in here.app.operations.dead().items] == old
 
 
+def test_console_previews_and_discards_only_dead_letters_of_its_tenant(here: Night) -> None:
+    here.destination("bank", "zoe")
+    here.publish(tenant="zoe")
+    others = here.publish()
+    here.work(INVALID)
+    browser = here.browser("zoe", Role.OPERATOR, ["zoe"])
+    preview = browser.get("/bulk?action=discard&state=dead&apply=matching")
+    assert ("bank" in preview.text, "crm" in preview.text) == (True, False)
+    submit(browser, preview)
+    assert [letter.delivery for letter in here.app.operations.dead().items] == others
+
+
 def test_console_corrects_a_payload(here: Night) -> None:
     here.destination("bank", "zoe")
     (dead,) = here.publish(tenant="zoe")

@@ -268,7 +268,7 @@ def test_sentences_of_what_has_ended(folder: Path, local: Receiver) -> None:
         ),
         (
             jobs["permanent"],
-            rf"dead: permanent after 1 of 3 .*, last policy from .* work {stamp} \| {aside}; {done}",
+            rf"dead: permanent after 1 of 3 .*, last policy at shop.py:\d+ .* work {stamp} \| {aside}; {done}",
         ),
         (jobs["fine"], rf"delivered at attempt 1 of 3, by handler work {stamp} \| no action.*"),
         (jobs["no_op"], rf"no_op: there was nothing to do at attempt 1 of 3, .* {stamp} \| no action.*"),
@@ -296,7 +296,8 @@ def test_sentences_of_what_waits(folder: Path, local: Receiver) -> None:
     ok("destination", "add", "orders", local.url("/ok"), "--allow-http")
     (held,) = ok("publish", "order.paid", "{}", "--event-id", "1", "-o", "json").json["deliveries"]
     ok("destination", "disable", "orders", "--reason", "x", "-y")
-    assert mentions(sentence(later), "waiting:", "not attempted", "scheduled for", "1 of 3")
+    assert mentions(sentence(later), "waiting:", "not attempted")
+    assert mentions(sentence(later), "scheduled for", "1 of 3")
     assert "(in 59 min" in sentence(later)
     assert "due since" in sentence(due)
     assert mentions(sentence(due), "no worker", "redrive up")

@@ -103,7 +103,8 @@ def test_every_face_shows_a_pause(folder: Path) -> None:
     shown = ok("delivery", "show", delivery, "-o", "json").json
     assert shown["paused"] is True
     assert [one["reason"] for one in shown["pauses"]] == ["why not"]
-    assert mentions(shown["explanation"], "paused:", "tenant default", "ada")
+    assert mentions(shown["explanation"], "paused:", at_start=True)
+    assert mentions(shown["explanation"], "tenant default", "ada")
     assert "not expire" in shown["explanation"]
     facts = ok("delivery", "show", delivery).out
     assert "paused by ada" in facts

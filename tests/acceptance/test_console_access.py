@@ -488,7 +488,8 @@ def test_shared_destination_health_is_hidden_from_tenants(here: Night) -> None:
     assert "48 of 60 attempts failed" in text(ops, f"/deliveries/{waits}")
     assert mentions(text(ops, "/"), "circuit breaker", "far", "open")
     page = text(own, f"/deliveries/{waits}")
-    assert mentions(page, "circuit breaker", "open", "automatically")
+    assert mentions(page, "circuit breaker", "open")
+    assert mentions(page, "sent automatically")
     assert "48 of 60" not in page
     assert "circuit" not in text(own, "/").lower()
     for path in ("/", "/destinations", f"/deliveries/{dead}"):

@@ -134,5 +134,6 @@ def test_no_form_touches_another_tenants_work(office: Office) -> None:
             status = office.post(stranger, path, filled)
             # These bulk actions succeed, but match nothing for this tenant.
             own = {303} if path in ("/redrives/halt", "/deliveries/hold", "/deliveries/release") else set()
+            own |= {409} if path.startswith("/bulk/discard") else set()  # the form has no digest from a preview
             assert status in ({403} if role is Role.VIEWER else {403, 404, 422} | own), (path, role)
     assert office.stands() == before
