@@ -122,7 +122,10 @@ def surface(source: Path, place: Path) -> None:
         (node.module, name.name)
         for tree in trees
         for node in ast.walk(tree)
-        if isinstance(node, ast.ImportFrom) and node.module is not None and node.module.split(".")[0] == "redrive"
+        if isinstance(node, ast.ImportFrom)
+        and node.module is not None
+        and node.module.split(".")[0] == "redrive"
+        and not node.module.startswith("redrive.contrib.django")  # importing it needs a configured Django project
         for name in node.names
     }
     errors = ast.parse((source / "src" / "redrive" / "errors.py").read_text(encoding="utf-8"))

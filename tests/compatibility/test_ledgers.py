@@ -134,3 +134,27 @@ def test_a_ledger_written_by_a_later_build_is_upgraded(build: str, dialect: str,
     commands = [step.command for step in transcript.read(HERE / "0.3.0" / "session.txt")]
     transcript.play(commands, tmp_path, source / "src", {"REDRIVE_LEDGER": url})
     check("0.3.0", record.run(source, "evidence", url), url)
+
+
+@pytest.mark.promise("deploy-earlier-ledger")
+@pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
+def test_results_resends_and_pending_keys_of_0_5_0_are_kept(dialect: str, database: str, tmp_path: Path) -> None:
+    dump = (HERE / "0.5.0" / f"{dialect}.sql").read_text(encoding="utf-8")
+    before = json.loads((HERE / "0.5.0" / f"{dialect}.json").read_text(encoding="utf-8"))
+    if dialect == "sqlite":
+        url = f"sqlite:///{tmp_path}/shop.db"
+        with closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
+            connection.executescript(dump)
+    else:
+        url = database
+        with psycopg.connect(url) as server:
+            server.execute(dump.encode())
+    with Redrive(url, clock=soon_after(before)) as app:
+        app.init()
+        assert list(transcript.missed("the ledger", before, evidence.read(app))) == []
+        (total,) = (view.id for view in app.operations.search(limit=100).items if view.handler == "total")
+        assert app.results.wait(total, 10) == "9.75"
+        app.handler("sync")(lambda ctx, payload: None)
+        assert not app.enqueue("sync", {"customer": 8}, key=8, if_pending="keep").created
+        assert app.operations.verify().problems == ()
+        assert app.audit.verify().ok

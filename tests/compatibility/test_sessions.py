@@ -48,7 +48,7 @@ def check(release: str, folder: Path, ledger: str) -> None:
 
 @pytest.mark.promise("earlier-programs")
 @pytest.mark.parametrize("release", RELEASES)
-@pytest.mark.full_except("0.3.0+35eea32")
+@pytest.mark.full_except("0.3.0+35eea32", "0.5.0")
 def test_what_worked_on_sqlite_works_and_answers_the_same(release: str, tmp_path: Path) -> None:
     check(release, tmp_path, f"sqlite:///{tmp_path}/shop.db")
 

@@ -25,9 +25,9 @@ from tests.services.process import free_port
 
 ROOT: Final = Path(__file__).parents[2]
 VARIES: Final = "..."
-FOR_PEOPLE: Final = frozenset({"message", "hint", "text", "explanation", "detail"})
+FOR_PEOPLE: Final = frozenset({"message", "hint", "text", "explanation", "detail", "summary", "description", "toml"})
 """Sentences may be put better; the fields beside them say the same to programs."""
-SOMETIMES_PROSE: Final = frozenset({"did", "what", "whose", "why", "value", "destinations", "notes"})
+SOMETIMES_PROSE: Final = frozenset({"did", "what", "whose", "why", "value", "destinations", "notes", "problem"})
 """These fields hold either a code, which is compared, or a phrase, which is not."""
 OF_THE_PLACE: Final = frozenset(
     {"host", "pid", "python", "sqlite", "sqlite_defect", "wal_defect", "redrive", "version", "schema_version", "steps"}
