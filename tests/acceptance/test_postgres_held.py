@@ -10,7 +10,6 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.services.postgres import PostgresServer
 from tests.services.proxy import Proxy
 
 from redrive import Redrive
@@ -150,13 +149,13 @@ def test_an_adopted_lease_lasts_as_long_as_the_worker_believes(database: str) ->
 
 
 @pytest.mark.promise("postgres-reconnects")
-def test_an_idle_connection_that_died_costs_nothing(database: str, postgres: PostgresServer) -> None:
+def test_an_idle_connection_that_died_costs_nothing(database: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Whatever looks at the connection first: what was never sent is sent on another one."""
     with application(database) as app:
 
         async def main() -> None:
             worker, leases = await leased(app, 2)
-            await asyncio.sleep(1.2)  # a session is looked after once a second
+            monkeypatch.setattr("redrive.ledger.postgres.connections.PLANS_S", 0)  # the plan check runs first
             with psycopg.connect(database, autocommit=True) as other:
                 other.execute(
                     "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"

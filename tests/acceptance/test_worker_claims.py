@@ -95,6 +95,25 @@ def test_what_a_claim_brings_while_a_handler_holds_the_event_loop_is_not_lost(ur
         assert_verified(app)
 
 
+@pytest.mark.promise("claims-not-forgotten", "worker-held-loop")
+@pytest.mark.full
+def test_leases_are_extended_before_the_event_loop_receives_them(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    with made(url, worker=SHORT) as app, reaping(url):
+        claim = app.ledger.claim
+
+        async def claim_and_block(*args: Any, **options: Any) -> Claimed:
+            claimed = await claim(*args, **options)
+            if claimed.leases:
+                time.sleep(LONG_S)
+            return claimed
+
+        monkeypatch.setattr(app.ledger, "claim", claim_and_block)
+        app.handler("job", policy=ONCE)(lambda context, payload: None)
+        delivery = app.enqueue("job", 1, key=1).delivery_id
+        drain(app)
+        assert tries(app, delivery) == [("delivered", "ok")]
+
+
 @pytest.mark.promise("claims-not-forgotten")
 @pytest.mark.parametrize("kind", ["async", "sync"])
 @pytest.mark.full_except("sqlite-async", "postgres-sync")

@@ -13,6 +13,7 @@ import time
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from tests.acceptance.engine_support import (
@@ -38,10 +39,11 @@ from tests.services import python
 
 from redrive import Context, Policy, Redrive
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.ports import Extended
+from redrive.domain.ports import Extended, Withdrawn
 from redrive.worker import jobs
 from redrive.worker.heartbeat import Heartbeat, Held
 from redrive.worker.settings import WorkerSettings
+from redrive.worker.slot import Running
 
 SHORT = WorkerSettings(slots=4, lease_s=0.4, reap_s=0.05, poll_s=0.05, drain_s=5)
 
@@ -381,6 +383,16 @@ def test_every_sync_job_that_is_leased_has_a_thread_of_its_own_by_default(tmp_pa
         drain(app)
         assert query(app, "SELECT outcome, count(*) FROM attempt GROUP BY 1") == [("delivered", slots)]
     assert (WorkerSettings(slots=7).thread_limit, WorkerSettings(slots=7, threads=3).thread_limit) == (7, 3)
+
+
+@pytest.mark.promise("deferred-nothing-started")
+def test_an_attempt_is_either_started_or_withdrawn() -> None:
+    started, withdrawn = Running(Mock(), 0.0), Running(Mock(), 0.0)
+    started.start()
+    assert (started.withdraw(), withdrawn.withdraw()) == (False, True)
+    with pytest.raises(Withdrawn):
+        withdrawn.start()
+    assert (started.started, withdrawn.started) == (True, False)
 
 
 @pytest.mark.promise("deferred-nothing-started")

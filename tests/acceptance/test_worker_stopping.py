@@ -31,7 +31,8 @@ import asyncio, os, sys
 from redrive import Redrive
 from redrive.worker.settings import WorkerSettings
 
-app = Redrive(sys.argv[1], worker=WorkerSettings(slots={JOBS}, lease_s=30, drain_s={DRAIN_S}))
+# With this jitter, normal backoff retries an outcome after 3.5 s and 7 s, which is before and after the tests' drain.
+app = Redrive(sys.argv[1], worker=WorkerSettings(slots={JOBS}, lease_s=30, drain_s={DRAIN_S}), random=lambda: 0.6)
 
 
 @app.handler("job")

@@ -38,12 +38,13 @@ FUNCTIONS = ("accept_2", "publish_2", "reserve_2", "close_1", "extend_2", "look_
 
 
 @pytest.mark.promise("enqueue-not-hidden")
-def test_a_claim_passes_over_what_another_transaction_holds(database: str) -> None:
+@pytest.mark.parametrize("tenants", ["aaa", "aab"], ids=["one-tenant", "two-tenants"])
+def test_a_claim_passes_over_what_another_transaction_holds(database: str, tenants: str) -> None:
     with closing(Desk(f"{database}?notify=off")) as desk, psycopg.connect(database) as holder:
-        seqs = [desk.enqueue(f"k{n}").seq for n in range(3)]
+        seqs = [desk.enqueue(f"k{n}", tenant=tenant).seq for n, tenant in enumerate(tenants)]
         holder.execute("SELECT 1 FROM redrive.delivery_state WHERE seq = %s FOR UPDATE", [seqs[0]])
         leases = desk.reserve(10)
-        assert [lease.seq for lease in leases] == seqs[1:]
+        assert sorted(lease.seq for lease in leases) == seqs[1:]
         holder.rollback()
         assert [lease.seq for lease in desk.reserve(10)] == seqs[:1]
         for lease in leases:
