@@ -19,7 +19,7 @@ from starlette.routing import Route, Router
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from redrive.api import errors
-from redrive.api.authorization import Caller, admit
+from redrive.api.authorization import RESTRICT, Caller
 from redrive.api.openapi import openapi
 from redrive.api.quota import Quota
 from redrive.api.requests import from_query
@@ -105,7 +105,7 @@ class Api:
                 )
                 if guest is not None and row.method != "GET":
                     self._check_origin(request)
-                admit(caller, row.role, of_tenants=row.of_tenants, of_events=row.of_events)
+                row.operation.authorize(caller.actor)  # before the body is read
                 return _success(await self._act(request, row, caller))
         except errors.NoSuchMethod as exc:
             return refused(request, exc, allow=", ".join(sorted(by_method)))
@@ -164,6 +164,9 @@ class Api:
 
     async def _act(self, request: Request, row: Row, caller: Caller) -> Any:
         given = await self._given(request, row)
+        if RESTRICT in given:
+            caller.restrict(given.pop(RESTRICT))
+            row.operation.authorize(caller.actor)
         if row.is_async:
             return await row.act(caller, row.fields.read(given, "", caller))
         return await run_in_threadpool(lambda: row.act(caller, row.fields.read(given, "", caller)))
@@ -205,7 +208,7 @@ def _api_actor(guest: Actor) -> Actor:
 
     The host may use the same authentication callback for the console.
     """
-    return Actor(guest, guest.role, "api", guest.tenants, guest.event_types)
+    return Actor(guest, guest.role, "api", guest.tenants, guest.event_types).within(guest.selected_tenant)
 
 
 class _Endpoint:

@@ -3,7 +3,8 @@
 Attribute docstrings cannot be used, because they describe Python values: a timestamp is an integer in a record and a
 string in its JSON. A field's description is the first of:
 
-1. Its entry in the table named after its owner, which is a schema, or the property that contains an inline object.
+1. Its entry in the table named after its owner, which is an operation, a schema, or the property that contains an
+   inline object.
 2. The description already in its schema, usually from a ``says`` annotation on a request field.
 3. Its entry in the ``common`` table.
 """
@@ -23,6 +24,11 @@ _SHARED: Final = {"settings": "Destination", "key": "event_id", "ListedWorker": 
 @cache
 def _tables() -> dict[str, dict[str, str]]:
     return tomllib.loads(files("redrive.api").joinpath("descriptions.toml").read_text("utf-8"))
+
+
+def wording(name: str) -> str | None:
+    """Return the description of a derived operation or response schema, if it differs from the derived text."""
+    return _tables()["derived"].get(name)
 
 
 def describe(schema: Mapping[str, Any], owner: str = "") -> dict[str, Any]:

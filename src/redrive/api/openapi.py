@@ -50,21 +50,21 @@ def _operation(row: Row, shapes: Shapes, answers: Answers) -> dict[str, Any]:
     body_fields = {}
     for name, shape in found.shapes.items():
         if name in row.in_path:
-            parameters.append(_parameter(name, "path", shape.schema, required=True))
+            parameters.append(_parameter(name, "path", shape.schema, row.name, required=True))
         elif row.method == "GET":
-            parameters.append(_parameter(name, "query", shape.schema, required=name in found.required))
+            parameters.append(_parameter(name, "query", shape.schema, row.name, required=name in found.required))
         else:
             body_fields[name] = shape
     if row.edits:
         schema = {"type": "string", "description": "ETag from an earlier response. Returns 412 if it is outdated."}
-        parameters.append(_parameter("If-Match", "header", schema, required=False))
+        parameters.append(_parameter("If-Match", "header", schema, row.name, required=False))
     _, _, rest = (inspect.getdoc(row.act) or "").partition("\n\n")
     rights = [*(() if row.of_tenants else ("tenants",)), *(() if row.of_events else ("event types",))]
     who = f"Requires the {row.role.label} role{' and access to all ' if rights else ''}{' and '.join(rights)}."
     body = {}
     if body_fields:
         required = [name for name in found.required if name in body_fields]
-        content = {"application/json": {"schema": describe(schema_of(body_fields, required))}}
+        content = {"application/json": {"schema": describe(schema_of(body_fields, required), row.name)}}
         body = {"requestBody": {"required": bool(required), "content": content}}
     answer = {
         "description": "Success.",
@@ -90,8 +90,8 @@ def _operation(row: Row, shapes: Shapes, answers: Answers) -> dict[str, Any]:
     }
 
 
-def _parameter(name: str, location: str, schema: dict[str, Any], *, required: bool) -> dict[str, Any]:
-    schema = describe_field(schema, name)
+def _parameter(name: str, location: str, schema: dict[str, Any], operation: str, *, required: bool) -> dict[str, Any]:
+    schema = describe_field(schema, name, operation)
     parameter = {"name": name, "in": location, "description": schema.pop("description", ""), "schema": schema}
     return parameter | ({"required": True} if required else {})
 

@@ -28,15 +28,12 @@ _WHOLE: Final = re.compile("-?[0-9]{1,18}")
 class Kind:
     """A custom parser and schema for a field, used as ``Annotated[int, Kind(...)]``.
 
-    ``absent`` computes a default from the caller. ``of_tenants`` and ``of_events`` declare that the parser enforces the
-    caller's tenant and event type restrictions.
+    ``absent`` computes a default from the caller.
     """
 
     schema: Mapping[str, Any]
     read: Read
     absent: Callable[[Any], Any] | None = None
-    of_tenants: bool = False
-    of_events: bool = False
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -60,8 +57,6 @@ class Shape(NamedTuple):
     null: bool = False
     """Whether null is accepted. ``schema`` does not reflect this."""
     absent: Callable[[Any], Any] | None = None
-    of_tenants: bool = False
-    of_events: bool = False
 
     @property
     def nullable(self) -> dict[str, Any]:
@@ -82,16 +77,6 @@ class Fields(NamedTuple):
     read: Read
     shapes: Mapping[str, Shape]
     required: tuple[str, ...]
-
-    @property
-    def of_tenants(self) -> bool:
-        """Whether any field enforces tenant restrictions."""
-        return any(shape.of_tenants for shape in self.shapes.values())
-
-    @property
-    def of_events(self) -> bool:
-        """Whether any field enforces event type restrictions."""
-        return any(shape.of_events for shape in self.shapes.values())
 
 
 class Shapes:
@@ -164,7 +149,7 @@ class Shapes:
             found = self.of(hint)
         else:
             null = type(None) in get_args(hint)
-            found = Shape(kind.read, dict(kind.schema), null, kind.absent, kind.of_tenants, kind.of_events)
+            found = Shape(kind.read, dict(kind.schema), null, kind.absent)
         if said is None:
             return found
         schema = {**found.schema, "description": said.text, **said.bounds}
@@ -181,13 +166,13 @@ class Shapes:
             return tuple([inner.read(item, f"{where}[{index}]", caller) for index, item in enumerate(value)])
 
         schema = {"type": "array", "items": inner.nullable, **bounds}
-        return Shape(_bounded(read, bounds), schema, of_tenants=inner.of_tenants, of_events=inner.of_events)
+        return Shape(_bounded(read, bounds), schema)
 
     def _object(self, kind: type) -> Shape:
         found = self.fields(kind)
         self.named[kind.__name__] = schema_of(found.shapes, found.required, (kind.__doc__ or "").partition("\n")[0])
         reference = {"$ref": f"#/components/schemas/{kind.__name__}"}
-        return Shape(found.read, reference, of_tenants=found.of_tenants, of_events=found.of_events)
+        return Shape(found.read, reference)
 
 
 def schema_of(shapes: Mapping[str, Shape], required: Sequence[str], text: str = "") -> dict[str, Any]:

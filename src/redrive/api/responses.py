@@ -51,6 +51,8 @@ def told(value: Any) -> Any:
             if isinstance(inside, tuple) and inside and type(inside[0]) in schemas.HIDDEN:
                 shown[each.name] = told(inside)
         return shown
+    if isinstance(value, Rate):
+        return str(value)
     if isinstance(value, list | tuple):
         return [told(item) for item in value]
     if hasattr(value, "as_dict"):

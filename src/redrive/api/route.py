@@ -8,12 +8,13 @@ from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import Any, get_type_hints
 
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, Operation, Partition, declaration_of
 from redrive.api.requests import Fields, Shapes
 from redrive.domain.actor import Role
 
 
 class Row:
-    """A route, its required role and its view function.
+    """A route, its view function and the access that it requires. Create one with :func:`serve` if you can.
 
     The view function receives the :class:`~redrive.api.authorization.Caller` and a dataclass. The dataclass is filled
     from the path, and from the query string (GET) or the body (other methods). The function's docstring becomes the
@@ -21,8 +22,8 @@ class Row:
 
     Args:
         edits: The route honours If-Match.
-        by_tenants: The view restricts its response to the caller's tenants, although it has no tenant parameter.
-        by_events: The view restricts its response to the caller's event types in the same way.
+        by_tenants: The view confines itself to the caller's tenants, so tenant-restricted callers may use it.
+        by_events: The view confines itself to the caller's tenants and event types.
     """
 
     def __init__(
@@ -39,10 +40,9 @@ class Row:
         self.method = method
         self.path = path
         self.act = act
-        self.role = role
+        partition = BY_EVENT_TYPE if by_events else BY_TENANT if by_tenants else Partition.NONE
+        self.operation = Operation(role, "use this endpoint", partition)
         self.edits = edits
-        self._by_tenants = by_tenants
-        self._by_events = by_events
 
     @property
     def name(self) -> str:
@@ -64,15 +64,20 @@ class Row:
         """The names of the path parameters."""
         return re.findall(r"{(\w+)}", self.path)
 
-    @cached_property
+    @property
+    def role(self) -> Role:
+        """The minimum role."""
+        return self.operation.role
+
+    @property
     def of_tenants(self) -> bool:
         """Whether tenant-restricted callers may use the route."""
-        return self._by_tenants or self.fields.of_tenants
+        return self.operation.partition >= BY_TENANT
 
-    @cached_property
+    @property
     def of_events(self) -> bool:
         """Whether callers restricted to some event types may use the route."""
-        return self._by_events or self.fields.of_events
+        return self.operation.partition >= BY_EVENT_TYPE
 
     @cached_property
     def hints(self) -> Mapping[str, Any]:
@@ -83,3 +88,11 @@ class Row:
     def fields(self) -> Fields:
         """The compiled request fields."""
         return Shapes().fields(self.hints["given"])
+
+
+def serve(method: str, path: str, view: Callable[..., Any], calls: Callable[..., Any], *, edits: bool = False) -> Row:
+    """Create a route that requires the same access as the service method that its view ``calls``."""
+    operation = declaration_of(calls)
+    row = Row(method, path, view, operation.role, edits=edits)
+    row.operation = operation
+    return row

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Final
 
+from redrive.api.derived import derived_routes
 from redrive.api.route import Row as Row
 from redrive.api.routes import bulk, deliveries, destinations, fleet, gates, redrives, resends, schedules, work
 from redrive.api.routes import dead_letters as letters
@@ -12,7 +14,8 @@ BELOW: Final = "/api/v1"
 """Path prefix of all routes."""
 
 
+@cache
 def routes() -> tuple[Row, ...]:
-    """Return all routes, grouped by resource."""
+    """Return the hand-written routes, followed by those derived from service methods."""
     modules = (work, deliveries, bulk, letters, redrives, resends, destinations, gates, schedules, fleet)
-    return tuple(row for module in modules for row in module.ROUTES)
+    return (*(row for module in modules for row in module.ROUTES), *derived_routes())

@@ -61,7 +61,7 @@ def _destination(of: Of) -> dict[str, Any]:
     times = {"disabled_at": {"type": ["string", "null"], "format": "date-time"}, "created_at": TIME}
     state = {"origin": origin, "enabled": TRUTH, "disabled_why": MAYBE, **times, "receiver_duplicates": COUNT}
     settings = {name: shape.nullable for name, shape in shapes().items() if name != "url"}
-    found = fields({**known, **state, "removed": TRUTH, **settings}, "A webhook destination.")
+    found = fields({**known, **state, "removed": TRUTH, "etag": TEXT, **settings}, "A webhook destination.")
     found["required"].remove("credential_scope")  # omitted when unset
     return found
 

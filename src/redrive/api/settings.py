@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import fields, replace
 from functools import cache
 from typing import Annotated, Any, Final, get_type_hints
 
 from redrive.api.authorization import Caller
 from redrive.api.requests import Kind, Shape, Shapes, says
-from redrive.domain.actor import Actor
 from redrive.domain.policy import Policy
 from redrive.errors import ConfigError, Forbidden, InvalidInput
-from redrive.webhooks.privileged_settings import permit_settings
 from redrive.webhooks.settings import DestinationSettings
 
 _POLICY: Final = Shape(
@@ -77,20 +76,26 @@ Settings = Annotated[
 ]
 
 
-def changed(actor: Actor, base: DestinationSettings, given: Mapping[str, Any]) -> DestinationSettings:
-    """Apply a partial update to ``base``. Raises :class:`Forbidden` if a change needs an unrestricted admin."""
+def changed(base: DestinationSettings, given: Mapping[str, Any]) -> DestinationSettings:
+    """Apply a partial update to ``base``."""
     if given.get("url", "") is None:
         raise InvalidInput("a destination needs a url", param="settings.url")
     fresh = DestinationSettings("https://example.com/")
     changes = {name: getattr(fresh, name) if value is None else value for name, value in given.items()}
     if given.get("policy") is not None:
         changes["policy"] = _policy(base.policy, given["policy"])
-    made = replace(base, **changes)
+    return replace(base, **changes)
+
+
+@contextlib.contextmanager
+def in_settings() -> Iterator[None]:
+    """Attribute a refused privileged setting to its place in the request body."""
     try:
-        permit_settings(actor, base, made)
+        yield
     except Forbidden as exc:
-        raise Forbidden(exc.message, param=f"settings.{exc.param}") from None
-    return made
+        if exc.param in shapes():
+            exc.param = f"settings.{exc.param}"
+        raise
 
 
 def _policy(base: Policy, given: Mapping[str, Any]) -> Policy:

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
+from redrive.access.declaration import BY_TENANT, operation
 from redrive.domain.actor import Actor, Role, permit
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.identity import to_text
@@ -65,6 +66,7 @@ class Tokens:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
+    @operation(Role.ADMIN, "create tokens", BY_TENANT)
     def create(
         self,
         name: str,
@@ -102,21 +104,23 @@ class Tokens:
         if lasts_us <= 0:
             raise InvalidInput("a token's lifetime must be greater than zero", param="lasts")
 
-        def operation(tx: Tx, now: int) -> tuple[str, TokenView]:
+        def write(tx: Tx, now: int) -> tuple[str, TokenView]:
             secret, token_id = _insert(tx, now, "token", (name, role, chosen, types), now + lasts_us, actor)
             view = TokenView.from_row(tx.rows(sql("token_list"), (token_id,))[0])
             told = {"role": role.label, "tenants": chosen, "event_types": types, "expires_at": iso(view.expires_at)}
             append_audit(tx, now, actor, "token.created", f"token {name}", None, None, json.dumps(told))
             return secret, view
 
-        return self._ledger.transact_sync(operation, "operator")
+        return self._ledger.transact_sync(write, "operator")
 
-    def list(self) -> Sequence[TokenView]:
+    @operation(Role.ADMIN, "list tokens")
+    def list(self, *, actor: str = "library") -> Sequence[TokenView]:
         """List all tokens, including expired and revoked ones, newest first."""
         return self._ledger.read_sync(
             lambda tx: [TokenView.from_row(row) for row in tx.rows(sql("token_list"), (None,))]
         )
 
+    @operation(Role.ADMIN, "revoke tokens")
     def revoke(self, token_id: str, *, reason: str | None = None, actor: str = "library") -> TokenView:
         """Revoke a token and all of its sessions immediately.
 
@@ -128,9 +132,8 @@ class Tokens:
         Raises:
             NotFound: The token does not exist.
         """
-        permit(actor, Role.ADMIN, "revoke tokens", None)
 
-        def operation(tx: Tx, now: int) -> TokenView:
+        def write(tx: Tx, now: int) -> TokenView:
             rows = tx.rows(sql("token_list"), (token_id.strip().lower(),))
             if not rows:
                 raise NotFound(f"no token {token_id}", param="id", hint="see: redrive token list")
@@ -139,7 +142,7 @@ class Tokens:
                 append_audit(tx, now, actor, "token.revoked", f"token {view.actor}", reason)
             return TokenView.from_row(tx.rows(sql("token_list"), (view.id,))[0])
 
-        return self._ledger.transact_sync(operation, "operator")
+        return self._ledger.transact_sync(write, "operator")
 
     def link(self, name: str, role: Role) -> str:
         """Return the secret for a single-use link that signs in ``name`` with ``role`` and expires in one hour.
@@ -158,7 +161,7 @@ class Tokens:
             Unauthenticated: The secret is unknown, expired, revoked or already used.
         """
 
-        def operation(tx: Tx, now: int) -> str:
+        def write(tx: Tx, now: int) -> str:
             tx.run(sql("token_prune"), (now - SESSION,))
             number, kind, name, role, tenants, event_types, expires_at, _ = _valid_row(
                 tx, now, secret, ("token", "link")
@@ -176,17 +179,17 @@ class Tokens:
 
         estimate = self._ledger.estimate()
         self._ledger.peek_sync(lambda tx: _valid_row(tx, estimate, secret, ("token", "link")))  # reject without a write
-        return self._ledger.transact_sync(operation, "operator")
+        return self._ledger.transact_sync(write, "operator")
 
     def sign_out(self, secret: str) -> None:
         """End the session with this secret. Does nothing if it has already ended."""
 
-        def operation(tx: Tx, now: int) -> None:
+        def write(tx: Tx, now: int) -> None:
             for row in tx.rows(sql("token_find"), (_digest(secret),)):
                 if row[1] == "session":
                     tx.run(sql("token_use"), (row[0], now, row[2]))
 
-        self._ledger.transact_sync(operation, "operator")
+        self._ledger.transact_sync(write, "operator")
 
     def actor(self, secret: str, *, source: str = "api") -> Actor:
         """Authenticate a secret and return its user.

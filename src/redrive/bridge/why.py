@@ -20,6 +20,7 @@ def why_with_queues(
     *,
     destination: str | None,
     handler: str | None,
+    actor: str = "library",
 ) -> Because:
     """Explain a target like :meth:`Insight.why`, adding a ``queue_STATE`` reason for each queue that it involves."""
     name = target or destination
@@ -28,7 +29,7 @@ def why_with_queues(
     else:
         related = [queue for queue in queues.values() if handler in (queue.consume, queue.handler)]
     try:
-        because = Insight(ledger).why(target, destination=destination, handler=handler)
+        because = Insight(ledger).why(target, destination=destination, handler=handler, actor=actor)
     except NotFound:
         if not related:
             raise

@@ -13,6 +13,7 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from redrive.access.declaration import get, operation, post
 from redrive.cleanup import confirmation, privileges
 from redrive.cleanup import ledger_retention as own
 from redrive.cleanup import report as evidence
@@ -32,7 +33,7 @@ from redrive.cleanup.suggest import suggest
 from redrive.cleanup.survey import scopes
 from redrive.cleanup.tables import PARTITION, SWEEP, admit_alone, check_installed, install, stop_batches
 from redrive.cleanup.target import LONG_MS, PATIENT_MS, Target, Targets, explained
-from redrive.domain.actor import Role, permit
+from redrive.domain.actor import Role
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.metrics import SweepBacklog
 from redrive.domain.units import SECOND
@@ -88,7 +89,10 @@ class Sweeps:
         self._monitor = Monitor(self._backlog)
         self.cleaner = Cleaner(policies, targets, ledger)
 
-    def policy_names(self) -> Sequence[str]:
+    @operation(
+        Role.VIEWER, "view sweeps", endpoint=get("/sweeps/policies", "list_sweep_policies", wrapper="PolicyNames.names")
+    )
+    def policy_names(self, *, actor: str = "library") -> Sequence[str]:
         """Return the names of the policies."""
         return sorted(self._policies)
 
@@ -117,21 +121,24 @@ class Sweeps:
 
     # Before anything is deleted.
 
+    @operation(Role.ADMIN, "draft cleanup policies")
     @explained()
-    def suggest(self, table: str, *, database: str | None = None) -> str:
+    def suggest(self, table: str, *, database: str | None = None, actor: str = "library") -> str:
         """Draft a commented TOML policy for a table. ``database`` is a URL or ``env:NAME``, by default the ledger's."""
         with self._targets.of(RetentionPolicy(table, table, None, "", 0, None, database=database)).reading() as db:
             return suggest(db, table, database)
 
+    @operation(Role.ADMIN, "install cleanup policies")
     @explained()
-    def install(self) -> Sequence[str]:
+    def install(self, *, actor: str = "library") -> Sequence[str]:
         """Create redrive's tables and hold triggers in the swept databases, and return the policy names. Idempotent."""
         for target, policies in self._by_target():
             target.altering(partial(_install, policies))
         return sorted(self._policies)
 
+    @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/findings", "check_policies"))
     @explained()
-    def check(self, policy: str | None = None) -> Sequence[Finding]:
+    def check(self, policy: str | None = None, *, actor: str = "library") -> Sequence[Finding]:
         """Check one policy, or all of them, against the live schema. See also :meth:`impact`."""
         found: list[Finding] = []
         for rule in self._policies.values() if policy is None else [self._rule(policy)]:
@@ -139,8 +146,9 @@ class Sweeps:
                 found += look(db, rule)
         return found
 
+    @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/impact", "measure_sweep"))
     @explained()
-    def impact(self, policy: str, at: datetime | None = None) -> Impact:
+    def impact(self, policy: str, at: datetime | None = None, *, actor: str = "library") -> Impact:
         """Return a sweep's cutoff, its effect on each table, and the open holds. Reads the affected tables in full."""
         return self._impact(self._rule(policy), self._due(at))
 
@@ -152,7 +160,10 @@ class Sweeps:
                 raise ConfigError(what, param="cleanup", hint=hint)
             return replace(measure(db, rows, due_at - rule.keep_us), upper_bound=rule.divide is not None)
 
-    def plan(self, policy: str, at: datetime | None = None, after: str | None = None) -> Iterator[Due]:
+    @operation(Role.VIEWER, "view sweeps")
+    def plan(
+        self, policy: str, at: datetime | None = None, after: str | None = None, *, actor: str = "library"
+    ) -> Iterator[Due]:
         """Count each tenant's expired rows, optionally starting ``after`` a tenant. Deletes and locks no rows."""
         rule = self._rule(policy)
         target = self._targets.of(rule)
@@ -178,8 +189,9 @@ class Sweeps:
                 return
             last = tenants[-1][0]
 
+    @operation(Role.VIEWER, "view sweeps")
     @explained()
-    def explain(self, policy: str, at: datetime | None = None) -> Sequence[str]:
+    def explain(self, policy: str, at: datetime | None = None, *, actor: str = "library") -> Sequence[str]:
         """Return the query plan of a batch for the first tenant that has expired rows."""
         rule = self._rule(policy)
         target = self._targets.of(rule)
@@ -188,8 +200,9 @@ class Sweeps:
         with target.reading() as db:
             return explain(db, *first_statement(db, rows, rule, Scope(first, cutoff_at), rule.batch))
 
+    @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/forecast", "forecast_sweep"))
     @explained()
-    def forecast(self, policy: str) -> Forecast:
+    def forecast(self, policy: str, *, actor: str = "library") -> Forecast:
         """Estimate the duration of the policy's next sweep."""
         rule = self._rule(policy)
         target = self._targets.of(rule)
@@ -197,6 +210,7 @@ class Sweeps:
 
     # Running.
 
+    @operation(Role.ADMIN, "run sweeps", endpoint=post("/sweeps", "run_sweep", idempotent_with="at"))
     @explained()
     def run(self, policy: str, at: datetime | None = None, *, actor: str | None = None) -> SweepView:
         """Start a sweep, which workers then carry out. Idempotent for the same ``at``.
@@ -204,8 +218,6 @@ class Sweeps:
         ``at`` names the sweep and is the time from which ages are counted, by default now. A sweep that exceeds
         ``max_share`` is returned with ``awaits_confirmation`` set. Raises :class:`ConfigError` if :meth:`check` fails.
         """
-        if actor is not None:
-            permit(actor, Role.ADMIN, "run sweeps", None)
         rule, due_at = self._rule(policy), self._due(at)
         target = self._targets.of(rule)
         self._require_ready(rule)
@@ -228,13 +240,13 @@ class Sweeps:
     def _over_limit(self, rule: RetentionPolicy, due_at: int) -> str | None:
         return None if rule.max_share is None else self._impact(rule, due_at).over_limit
 
+    @operation(Role.ADMIN, "confirm sweeps", endpoint=post("/sweeps/{sweep}/confirm", "confirm_sweep"))
     @explained()
     def confirm(self, sweep: str, *, reason: str, actor: str = "library") -> SweepView:
         """Start a sweep that ``max_share`` stopped, and record the actor, reason and row counts in the audit log.
 
         Raises :class:`Conflict` if the sweep does not await confirmation, or if its policy has changed.
         """
-        permit(actor, Role.ADMIN, "confirm sweeps", None)
         check_reason(reason)
         rule, target = self._of(sweep)
         self._require_ready(rule)
@@ -247,11 +259,11 @@ class Sweeps:
             confirmation.grant(db, rule, sweep)
         return self.show(admit(target, rule, due_at, self._now, self._queue))
 
+    @operation(Role.OPERATOR, "cancel sweeps", endpoint=post("/sweeps/{sweep}/cancel", "cancel_sweep"))
     @explained()
     def cancel(self, sweep: str, *, reason: str, actor: str = "library") -> SweepView:
         """Cancel a sweep. It deletes nothing after this method returns."""
         check_reason(reason)
-        permit(actor, Role.OPERATOR, "cancel sweeps", None)
         _, target = self._of(sweep)
         with target.writing(lock_ms=PATIENT_MS) as db:
             stop_batches(db, sweep)
@@ -265,6 +277,7 @@ class Sweeps:
         self._audit("sweep.cancelled", sweep, reason, actor)
         return self.show(sweep)
 
+    @operation(Role.ADMIN, "resume sweeps", endpoint=post("/sweeps/{sweep}/resume", "resume_sweep"))
     @explained()
     def resume(self, sweep: str, *, reason: str | None = None, actor: str = "library") -> SweepView:
         """Resume a sweep that was cancelled, interrupted during admission, or ended by a disabled policy.
@@ -272,7 +285,6 @@ class Sweeps:
         Unfinished partitions are enqueued again, in case the ledger was restored from a backup. A sweep that was
         cancelled before it started is checked against ``max_share`` again.
         """
-        permit(actor, Role.ADMIN, "resume sweeps", None)
         rule, target = self._of(sweep)
         with target.reading() as db:
             row = row_of(db, sweep)
@@ -322,8 +334,11 @@ class Sweeps:
 
     # Reporting.
 
+    @operation(Role.VIEWER, "view sweeps")
     @explained()
-    def latest(self, policy: str | None = None, limit: int = 100, *, after: str | None = None) -> Sequence[SweepView]:
+    def latest(
+        self, policy: str | None = None, limit: int = 100, *, after: str | None = None, actor: str = "library"
+    ) -> Sequence[SweepView]:
         """List sweeps and ledger purges, newest first. ``after`` is the last ID of the previous page."""
         try:
             seen = None if after is None else _order(self.show(after))
@@ -345,8 +360,9 @@ class Sweeps:
                 found += [self._view(db, row) for row in db.execute(newest.limit(limit + len(names))).all()]
         return sorted((one for one in found if seen is None or _order(one) < seen), key=_order, reverse=True)[:limit]
 
+    @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/{sweep}", "show_sweep"))
     @explained()
-    def show(self, sweep: str) -> SweepView:
+    def show(self, sweep: str, *, actor: str = "library") -> SweepView:
         """Return a sweep's current state. Raises :class:`NotFound`."""
         if own.is_one(sweep):
             return own.show(self._ledger(), sweep)
@@ -384,7 +400,8 @@ class Sweeps:
             counts = (rows.count(db, scope) for scope in scopes(db, rows, cutoff_at))
             return SweepBacklog(sum(one.due - one.held for one in counts), evidence.last_complete(db, policy))
 
-    def tenants(self, sweep: str, after: str | None = None) -> Iterator[TenantView]:
+    @operation(Role.VIEWER, "view sweeps")
+    def tenants(self, sweep: str, after: str | None = None, *, actor: str = "library") -> Iterator[TenantView]:
         """Yield each tenant's result, optionally starting ``after`` a tenant. Ledger purges are grouped by state."""
         if own.is_one(sweep):
             ends = list(own.ends(self._ledger(), sweep))
@@ -403,8 +420,9 @@ class Sweeps:
         with target.reading() as db:
             return evidence.broken(db, one.id, self._standing)
 
+    @operation(Role.VIEWER, "view sweeps")
     @explained()
-    def receipts(self, sweep: str) -> int:
+    def receipts(self, sweep: str, *, actor: str = "library") -> int:
         """Count a sweep's receipts. Ledger purges have none."""
         if own.is_one(sweep):
             return 0
@@ -412,8 +430,9 @@ class Sweeps:
         with target.reading() as db:
             return evidence.receipts(db, sweep)
 
+    @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/{sweep}/proof", "verify_sweep"))
     @explained()
-    def verify(self, sweep: str) -> Proof:
+    def verify(self, sweep: str, *, actor: str = "library") -> Proof:
         """Verify the chain and totals of a sweep's receipts."""
         _, target = self._of(sweep)
         with target.reading(snapshot=True) as db:

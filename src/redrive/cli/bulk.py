@@ -12,7 +12,7 @@ from redrive.cli.filters import LIST_FILTERS, delivery_filter
 from redrive.cli.output import plural, when
 from redrive.cli.session import Session
 from redrive.cli.values import read_payload
-from redrive.domain.text import as_utf8
+from redrive.domain.text import as_utf8, tenants_text
 from redrive.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -86,6 +86,7 @@ def _print_preview(session: Session, preview: BulkReport) -> None:
         names = session.operations.destination_names()
         rows = [(names.get(to, to) or "-", f"{count:,}") for to, count in preview.destinations.items()]
         session.out.table(("DESTINATION", "DELIVERIES"), rows, right=("DELIVERIES",))
+        session.out.line(tenants_text(preview.tenants))
     _print_totals(session, preview, "{} would be " + ("retried early" if preview.rate else "cancelled"))
     for text in (*preview.warnings(), *preview.notes()):
         session.out.note(text)

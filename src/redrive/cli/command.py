@@ -18,7 +18,7 @@ from typer.core import TyperCommand, TyperGroup
 
 from redrive.cli.output import Mode, Output
 from redrive.cli.session import Session
-from redrive.errors import InvalidInput, RedriveError
+from redrive.errors import InvalidInput, NotFound, RedriveError
 from redrive.ledger.queries.criteria import PARAMETERS, refuse_empty
 
 INTERRUPTED: Final = 130
@@ -145,7 +145,10 @@ SETTINGS: Final[Mapping[str, Any]] = {
         str | None, "--log-format", text="Log format: text or json (default: text)", metavar="FORMAT"
     ),
     "tenant": _setting(
-        str | None, "--tenant", text="Tenant to act on (default: the tenant named default)", metavar="NAME"
+        str | None,
+        "--tenant",
+        text="Tenant to act on (default: the tenant named default, or the owner of an ID)",
+        metavar="NAME",
     ),
     "public_url": _setting(
         str | None,
@@ -177,6 +180,7 @@ GLOBAL: Final[Mapping[str, Any]] = {
     "profile": _global_option(
         str | None, "--profile", text="Apply the profile.NAME table of the configuration file", metavar="NAME"
     ),
+    "all_tenants": _global_option(bool, "--all-tenants", text="Ignore the tenant setting, and cover all tenants"),
     "output": _global_option(Mode | None, "--output", "-o", text="Output format (default: table)"),
     "quiet": _global_option(bool, "--quiet", "-q", text="Hide progress and informational messages"),
     "verbose": _global_option(
@@ -187,7 +191,7 @@ GLOBAL: Final[Mapping[str, Any]] = {
 REMOTE: Final = ("redrive.client.", "redrive.cli.remote")
 """Module prefixes of the API client. Kept for compatibility."""
 UNWRITABLE: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
-_FALSY: Final = {"quiet": False, "verbose": 0, "no_input": False}
+_FALSY: Final = {"quiet": False, "verbose": 0, "no_input": False, "all_tenants": False}
 ALWAYS: Final = ("ledger", "environment", "app")
 VALUED: Final = frozenset(
     flag
@@ -230,12 +234,14 @@ def command(
     settings: Sequence[str] = (),
     options: Mapping[str, Any] | None = None,
     hidden: bool = False,
+    ledger_wide: bool = False,
 ) -> Callable[[Callable[..., int | None]], Callable[..., None]]:
     """Return a decorator that registers ``function(session, ...)`` as a command of ``group``.
 
     The function returns the exit code, and its docstring is the help text. The command also accepts the :data:`GLOBAL`
     options and the settings in :data:`ALWAYS` and ``settings``, which the function reads from ``session.settings``.
     ``options`` maps more option names to annotations; their values are passed in one ``options`` dictionary.
+    ``ledger_wide`` marks a report on all tenants, to which the tenant setting does not apply.
     """
 
     def attach(function: Callable[..., int | None]) -> Callable[..., None]:
@@ -248,6 +254,9 @@ def command(
         def run(ctx: typer.Context, **given: Any) -> None:
             filters = {one.name: given.get(one.field) for one in PARAMETERS}
             session = _session(ctx, given, flags)
+            session.all_tenants |= ledger_wide
+            if given.get("tenant"):  # as a filter or a limit scope, --tenant also overrides the setting
+                session.flags["tenant"] = given["tenant"]
             if options is not None:
                 given["options"] = {name: given.pop(name) for name in options}
 
@@ -348,6 +357,7 @@ def _session(ctx: typer.Context, given: dict[str, Any], flags: Mapping[str, Any]
         mode=chosen["output"] or Mode.TABLE,
         verbosity=-1 if chosen["quiet"] else min(chosen["verbose"], 2),
         no_input=chosen["no_input"],
+        all_tenants=chosen["all_tenants"],
     )
 
 
@@ -358,6 +368,13 @@ def _name_flag_in_error(ctx: typer.Context, exc: RedriveError) -> None:
     typed = {one for own in ctx.command.params if _given(ctx, own.name) for one in own.opts}
     if flag in typed and exc.message.startswith(f"{name} "):
         exc.message = flag + exc.message.removeprefix(name)
+
+
+def _name_tenant_in_error(session: Session, exc: RedriveError) -> None:
+    """Point to the tenant setting if it may be the reason that something was not found."""
+    if isinstance(exc, NotFound) and "tenant" not in session.flags and (tenant := session.selected_tenant):
+        setting = f"{session.settings.origin('tenant')} limits this command to tenant {tenant!r}"
+        exc.hint = f"{exc.hint}; " * bool(exc.hint) + f"{setting}, unless you pass --all-tenants"
 
 
 def _given(ctx: typer.Context, name: str | None) -> bool:
@@ -376,6 +393,7 @@ def _run(ctx: typer.Context, session: Session, function: Callable[[], int | None
         sys.stdout.flush()
     except RedriveError as exc:
         _name_flag_in_error(ctx, exc)
+        _name_tenant_in_error(session, exc)
         out.error(exc)
         if out.verbosity > 0 and exc.__cause__ is not None and out.is_table:
             traceback.print_exception(exc.__cause__)

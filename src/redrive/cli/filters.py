@@ -14,14 +14,11 @@ from redrive.cli.values import complete_destination, complete_handler, read_past
 from redrive.domain.delivery import Disposition
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import (
-    NO_DESTINATION,
-    NOWHERE,
     PARAMETERS,
     DeadFilter,
     DeliveryFilter,
     plain,
 )
-from redrive.ledger.tables.destinations import REMOVED
 
 ALL_PAGE: Final = 500
 """Page size used with ``--all``."""
@@ -120,16 +117,7 @@ def named(shown: dict[str, Any], names: Mapping[str, str]) -> dict[str, Any]:
 
 def destination_id(session: Session, name: str | None, tenant: str | None) -> str | None:
     """Resolve a webhook destination's name to its ID. Other names, such as job destinations, are returned as is."""
-    if name is None or name.startswith("dst_"):
-        return name
-    registered = session.backend().destinations.list(tenant=tenant, removed=REMOVED in name)
-    found = [item for item in registered if item.name == name]
-    if len(found) > 1:
-        tenants = ", ".join(sorted(item.tenant for item in found))
-        raise InvalidInput(
-            f"tenants {tenants} each have a destination {name!r}", param="tenant", hint="pass --tenant to choose one"
-        )
-    return found[0].destination_id if found else name
+    return name and session.operations.naming.destination_key(name, tenant=tenant)
 
 
 def nothing(session: Session, what: str, filters: DeadFilter | DeliveryFilter) -> str:
@@ -145,7 +133,7 @@ def common_filter(session: Session, options: Mapping[str, Any]) -> dict[str, Any
     now, values = session.now(), {one.field: plain(options[one.field]) for one in PARAMETERS}
     times = {one.field: read_past(values[one.field], now, one.name) for one in PARAMETERS if one.kind is datetime}
     destination = destination_id(session, values["destination"], values["tenant"])
-    return {**values, **times, "destination": NO_DESTINATION if destination == NOWHERE else destination}
+    return {**values, **times, "destination": destination}
 
 
 def delivery_filter(session: Session, options: Mapping[str, Any]) -> DeliveryFilter:

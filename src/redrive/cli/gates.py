@@ -62,6 +62,7 @@ def gate_of(session: Session, options: Mapping[str, Any], *, ahead: bool = False
     gate = _named(options)
     meant = session.operations.naming.meant(gate, tenant=options["tenant"], as_is=options["as_is"])
     found, seen = meant.gates[0], meant.seen[0]
+    _warn_if_shared(session, found)
     if not seen and not options["as_is"]:
         close = "" if meant.near is None else f"did you mean {meant.near}? "
         unknown = f"unknown {gate.kind.label} {gate.name!r}"
@@ -90,10 +91,20 @@ def at_gate(session: Session, options: Mapping[str, Any], act: Callable[[Gate], 
     missing: list[NotFound] = []
     for one in meant.gates:
         try:
-            return one, act(one)
+            result = act(one)
         except NotFound as exc:
             missing.append(exc)
+        else:
+            _warn_if_shared(session, one)
+            return one, result
     raise missing[0]
+
+
+def _warn_if_shared(session: Session, gate: Gate) -> None:
+    """Warn that the tenant setting does not confine a scope that all tenants share."""
+    is_webhook = gate.kind is GateKind.DESTINATION and gate.name.startswith("dst_")
+    if session.selected_tenant is not None and gate.kind is not GateKind.TENANT and not is_webhook:
+        session.out.warn(f"{gate} is shared by all tenants, so this does not affect only {session.selected_tenant}")
 
 
 def _named(options: Mapping[str, Any]) -> Gate:

@@ -5,20 +5,25 @@ from __future__ import annotations
 import importlib
 import sys
 import traceback
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from redrive.cli.binding import bind
 from redrive.cli.output import Mode, Output
 from redrive.config.settings import Settings, load
 from redrive.domain.actor import Actor, Role
-from redrive.errors import ConfigError
+from redrive.errors import ConfigError, Conflict
 
 if TYPE_CHECKING:
     from redrive.app import Redrive
     from redrive.cli.remote import RemoteApp
-    from redrive.client.protocols import Backend, HistoryProtocol, InsightProtocol, OperationsProtocol
+    from redrive.client.insight import RemoteHistory, RemoteInsight
+    from redrive.client.operations import RemoteOperations
     from redrive.doctor.diagnosis import Diagnosis
+    from redrive.insight.why import Insight
+    from redrive.operations.history import History
+    from redrive.operations.operator_api import Operations
 
 _ADDRESSES: Final = ("allowed_private", "allowed_ports", "allow_http")
 
@@ -35,11 +40,14 @@ class Session:
         mode: Mode = Mode.TABLE,
         verbosity: int = 0,
         no_input: bool = False,
+        all_tenants: bool = False,
     ) -> None:
         self.flags = {name: value for name, value in flags.items() if value is not None}
         self.config = config
         self.profile = profile
         self.out = Output(mode, verbosity=verbosity, no_input=no_input)
+        self.all_tenants = all_tenants
+        """Whether the command ignores the tenant setting."""
         self.status = 0
         """Exit code to use if the reader closes the output pipe early."""
         self._settings: Settings | None = None
@@ -56,13 +64,30 @@ class Session:
 
     @property
     def tenant(self) -> str:
-        """The tenant that the command acts on."""
+        """The tenant that owns the command's new work and destinations."""
         return self.settings.tenant
+
+    @property
+    def selected_tenant(self) -> str | None:
+        """The tenant to which ``--tenant`` or the tenant setting confines the command, or None if neither does."""
+        is_set = "tenant" in self.flags or (self.settings.is_set("tenant") and not self.all_tenants)
+        return self.tenant if is_set else None
+
+    def refuse_other_tenants(self, action: str, tenants: Callable[[], Iterable[str]]) -> None:
+        """Raise :class:`Conflict` if a ledger-wide action would affect tenants besides the selected one."""
+        selected = self.selected_tenant
+        if selected is not None and (other := next((name for name in tenants() if name not in ("", selected)), None)):
+            raise Conflict(
+                f"{action} covers all tenants, including {other!r}, but {self.settings.origin('tenant')} selects "
+                f"tenant {selected!r}",
+                param="tenant",
+                hint="nothing was changed; to proceed, pass --all-tenants",
+            )
 
     @property
     def actor(self) -> Actor:
         """The actor to record in the audit log. Anyone with direct database access is an admin."""
-        return Actor(self.settings.actor, Role.ADMIN, "cli")
+        return Actor(self.settings.actor, Role.ADMIN, "cli").within(self.selected_tenant)
 
     def app(self, *, handlers: bool = False) -> Redrive:
         """Return the application, for commands that need direct database access. Others use :meth:`backend`.
@@ -138,28 +163,23 @@ class Session:
             self._remote = RemoteApp(self.settings)
         return self._remote
 
-    def app_or_client(self, *, handlers: bool = False) -> Redrive | RemoteApp:
-        """Return the backend with its concrete type, for settings that the shared protocol does not include."""
-        return self.far or self.app(handlers=handlers)
-
-    def backend(self, *, handlers: bool = False) -> Backend:
-        """Return the application or the API client. The return type makes mypy check both against the protocol."""
-        if self.far is not None:
-            return self.far
-        return self.app(handlers=handlers)
+    def backend(self, *, handlers: bool = False) -> Redrive | RemoteApp:
+        """Return the application or the API client, confined to the selected tenant."""
+        backend: Redrive | RemoteApp = self.far or self.app(handlers=handlers)
+        return backend if self.selected_tenant is None else bind(backend, self.actor)
 
     @property
-    def operations(self) -> OperationsProtocol:
+    def operations(self) -> Operations | RemoteOperations:
         """The operator API of the ledger."""
         return self.backend().operations
 
     @property
-    def insight(self) -> InsightProtocol:
+    def insight(self) -> Insight | RemoteInsight:
         """The explanations and statistics of the ledger."""
         return self.backend().insight
 
     @property
-    def history(self) -> HistoryProtocol:
+    def history(self) -> History | RemoteHistory:
         """The timelines of events, destinations and replays."""
         return self.backend().history
 
@@ -174,7 +194,7 @@ class Session:
 
     def now(self) -> int:
         """Return the current ledger time in microseconds."""
-        return self.app_or_client().ledger.estimate()
+        return self.backend().ledger.estimate()
 
     def close(self) -> None:
         """Close the ledger."""

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from redrive.client.http import Http
 from redrive.client.operations import delivery_query
 from redrive.client.records import record
+from redrive.client.remote import RemoteService
 from redrive.domain.gates import Rate
 from redrive.ledger.queries.criteria import DeliveryFilter
 from redrive.ledger.times import iso
@@ -14,15 +14,12 @@ from redrive.recovery.bulk_report import BulkReport
 from redrive.recovery.bulk_selection import Deliveries, validate
 
 
-class RemoteBulk:
+class RemoteBulk(RemoteService):
     """Blocking client for :class:`~redrive.recovery.bulk.Bulk`, which documents the arguments."""
-
-    def __init__(self, http: Http) -> None:
-        self._http = http
 
     def preview_retry(self, deliveries: Deliveries, *, rate: Rate | str | None = None, actor: str = "") -> BulkReport:
         """Report the effect of :meth:`retry`, without changing anything."""
-        return self._post("retry/preview", deliveries, rate=rate and str(rate))
+        return self._post("retry/preview", deliveries, actor, rate=rate and str(rate))
 
     def retry(
         self,
@@ -35,20 +32,22 @@ class RemoteBulk:
     ) -> BulkReport:
         """Move the next attempt of deliveries in backoff forward, at a bounded rate."""
         selected_at = None if seen is None else iso(seen.selected_at)
-        return self._post("retry", deliveries, reason=reason, rate=rate and str(rate), selected_at=selected_at)
+        return self._post("retry", deliveries, actor, reason=reason, rate=rate and str(rate), selected_at=selected_at)
 
     def preview_cancel(self, deliveries: Deliveries, *, actor: str = "") -> BulkReport:
         """Report the effect of :meth:`cancel`, without changing anything."""
-        return self._post("cancel/preview", deliveries)
+        return self._post("cancel/preview", deliveries, actor)
 
     def cancel(
         self, deliveries: Deliveries, *, reason: str, actor: str = "", seen: BulkReport | None = None
     ) -> BulkReport:
         """Cancel deliveries permanently."""
         preview = {} if seen is None else {"selected_at": iso(seen.selected_at), "count": seen.count}
-        return self._post("cancel", deliveries, reason=reason, **preview)
+        return self._post("cancel", deliveries, actor, reason=reason, **preview)
 
-    def _post(self, path: str, deliveries: Deliveries, **fields: Any) -> BulkReport:
+    def _post(self, path: str, deliveries: Deliveries, actor: str, **fields: Any) -> BulkReport:
         selection = validate(deliveries)
         fields |= delivery_query(selection) if isinstance(selection, DeliveryFilter) else {"deliveries": selection}
-        return record(BulkReport, self._http.post(f"/bulk/{path}", fields, repeat=path.endswith("/preview")))
+        return record(
+            BulkReport, self._http.acting_as(actor).post(f"/bulk/{path}", fields, repeat=path.endswith("/preview"))
+        )

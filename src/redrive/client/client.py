@@ -37,8 +37,8 @@ _TIMES: Final = ("max_age", "base", "cap", "floor", "retry_after_cap")
 class Client:
     """A blocking, thread-safe REST API client that mirrors :class:`~redrive.Redrive`.
 
-    The token identifies the caller, so ``actor`` arguments are ignored. If the token is restricted to one tenant, the
-    tenant name ``default`` refers to that tenant.
+    The token identifies the caller, so the name in an ``actor`` argument is ignored. An ``Actor`` can only reduce the
+    token's access. If the token is restricted to one tenant, the tenant name ``default`` refers to that tenant.
 
     Args:
         url: Base URL of the server, without ``/api/v1``.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import json
 import ssl
 import time
@@ -15,10 +16,13 @@ from urllib3.exceptions import HTTPError
 
 from redrive import errors
 from redrive.client.pool import Pool
+from redrive.domain.actor import Actor, Role, is_confined
+from redrive.domain.identity import from_text
 from redrive.domain.payload import canonical_json
-from redrive.errors import ConfigError, LedgerUnavailable, RedriveError, TooMuchWaiting
+from redrive.errors import ConfigError, LedgerUnavailable, NotFound, RedriveError, TooMuchWaiting
 
 BELOW: Final = "/api/v1"
+_ID_PREFIXES: Final = {"delivery": "dlv", "redrive": "rdr"}
 _TRANSIENT: Final = frozenset({408, 429, 502, 503, 504, *range(520, 525)})
 """Statuses that a proxy returns while the API is restarting or overloaded."""
 _PROXY_HINTS: Final[Mapping[int, str]] = {
@@ -58,15 +62,36 @@ class Http:
         self._base_path = parts.path.rstrip("/") + BELOW
         self._headers = {"authorization": f"Bearer {token}", "content-type": "application/json"}
         self._patience_s = patience_s
+        self._restriction: dict[str, Any] | None = None
+
+    def acting_as(self, actor: str | None) -> Http:
+        """Return a transport whose requests have only the access that both the token and ``actor`` have."""
+        if not isinstance(actor, Actor) or (actor.role is Role.ADMIN and not is_confined(actor)):
+            return self
+        restricted = copy.copy(self)
+        restricted._restriction = {
+            "role": actor.role.label,
+            "tenants": None if actor.tenants is None else sorted(actor.tenants),
+            "event_types": None if actor.event_types is None else sorted(actor.event_types),
+            "selected_tenant": actor.selected_tenant,
+        }
+        return restricted
+
+    def if_match(self, etag: str | None) -> Http:
+        """Return a transport whose updates raise :class:`Conflict` unless the resource has this ETag, if any."""
+        conditional = copy.copy(self)
+        if etag is not None:
+            conditional._headers = {**self._headers, "if-match": etag}
+        return conditional
 
     def get(self, path: str, **query: Any) -> Any:
         """Send a GET request and return the decoded body. Query values of None are omitted."""
+        query["restrict"] = self._restriction and json.dumps(self._restriction)
         given = urlencode([(name, text) for name, value in query.items() for text in _texts(value)])
         return self._request("GET", quote(path) + (f"?{given}" if given else ""), None, repeat=True)
 
-    def pages(self, path: str, **query: Any) -> Iterator[Any]:
-        """Yield every item of a paginated list."""
-        after = None
+    def pages(self, path: str, after: str | None = None, **query: Any) -> Iterator[Any]:
+        """Yield every item of a paginated list, optionally starting ``after`` a cursor."""
         while True:
             page = self.get(path, after=after, limit=1000, **query)
             yield from page["items"]
@@ -76,7 +101,7 @@ class Http:
 
     def post(self, path: str, body: Mapping[str, Any], *, repeat: bool = False, method: str = "POST") -> Any:
         """Send a JSON request and return the decoded body. ``repeat`` marks it as idempotent and safe to retry."""
-        given = {name: value for name, value in body.items() if value is not None}
+        given = {name: value for name, value in {**body, "restrict": self._restriction}.items() if value is not None}
         return self._request(method, quote(path), canonical_json(given), repeat=repeat)
 
     def close(self) -> None:
@@ -109,6 +134,16 @@ class Http:
             if not retry or delay is None or time.monotonic() + delay > end:
                 raise error
             time.sleep(max(delay, 0.1))
+
+
+def route(template: str, **values: str) -> str:
+    """Fill the placeholders of a path. Rejects a malformed ID, and any value that could select another route."""
+    for name, value in values.items():
+        if name in _ID_PREFIXES:
+            from_text(_ID_PREFIXES[name], value.strip())
+        elif "/" in value or not value.strip(". "):
+            raise NotFound(f"there is no {name} {value!r}", param="name")
+    return template.format_map({name: value.strip() for name, value in values.items()})
 
 
 def _document(response: BaseHTTPResponse) -> Any:

@@ -8,85 +8,65 @@ from typing import Any
 
 from redrive.client.http import Http
 from redrive.client.records import record
+from redrive.client.remote import RemoteService, remote
 from redrive.doctor.diagnosis import Diagnosis, Suspect
 from redrive.doctor.entry import Entry, Step
 from redrive.doctor.history import Budget, Delivery, Opened
 from redrive.doctor.rules import Finding, Rule
 from redrive.domain.values import utc_us
-from redrive.insight.explanation import Explanation
 from redrive.insight.situation import Does, FailingDestination, is_incident
-from redrive.insight.why import Because
+from redrive.insight.why import Insight
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.records import TimelineEntry
-from redrive.ledger.stats.fairness import Figures
-from redrive.ledger.stats.load import WINDOW_US
 
 
-class RemoteInsight:
+class RemoteInsight(RemoteService):
     """Blocking client for :class:`~redrive.insight.why.Insight`, which documents the arguments."""
 
-    def __init__(self, http: Http) -> None:
-        self._http = http
+    why = remote(Insight.why)
+    explain = remote(Insight.explain)
+    figures = remote(Insight.figures)
 
-    def why(
-        self,
-        target: str | None = None,
-        *,
-        destination: str | None = None,
-        tenant: str | None = None,
-        handler: str | None = None,
-        credential: str | None = None,
-    ) -> Because:
-        """Explain why a target is not progressing. ``target`` is a delivery ID, a destination or a tenant."""
-        named = {"destination": destination, "tenant": tenant, "handler": handler, "credential": credential}
-        return record(Because, self._http.get("/why", target=target, **named))
-
-    def explain(self, delivery_id: str) -> Explanation:
-        """Explain a delivery's state, its next step and whether it may have taken effect."""
-        return record(Explanation, self._http.get(f"/deliveries/{delivery_id}/explanation"))
-
-    def closed(self, found: Sequence[GateView], now: int) -> list[str]:
+    def closed(self, found: Sequence[GateView], now: int, *, actor: str = "") -> list[str]:
         """Describe each scope's block or open circuit breaker. The text is empty if it has neither."""
-        told = {(one["kind"], one["name"]): one["text"] for one in self._http.get("/limits/closed")["items"]}
+        told = {
+            (one["kind"], one["name"]): one["text"]
+            for one in self._http.acting_as(actor).get("/limits/closed")["items"]
+        }
         return [told.get((view.kind, view.name), "") for view in found]
 
-    def failing(self) -> list[FailingDestination]:
+    def failing(self, *, actor: str = "") -> list[FailingDestination]:
         """List failing destinations with waiting deliveries or dead letters from the last day, worst first."""
         return [
             FailingDestination(one["destination"], one["name"], one["since_at"] and _at(one["since_at"]))
-            for one in self._http.get("/overview", lately="24h")["destinations"]
+            for one in self._http.acting_as(actor).get("/overview", lately="24h")["destinations"]
             if is_incident(one["destination"], Does[one["does"].upper()], one["waits"] + one["dead"])
         ]
 
-    def figures(self, window_us: int = WINDOW_US) -> Figures:
-        """Return worker statistics for the last ``window_us`` microseconds (1 minute to 6 hours, in whole minutes)."""
-        return record(Figures, self._http.get("/figures", window=f"{window_us}us"))
 
-
-class RemoteHistory:
+class RemoteHistory(RemoteService):
     """Blocking client for :class:`~redrive.operations.history.History`, which documents the arguments."""
 
-    def __init__(self, http: Http) -> None:
-        self._http = http
-
-    def event(self, event_id: str) -> Sequence[TimelineEntry]:
+    def event(self, event_id: str, *, actor: str = "") -> Sequence[TimelineEntry]:
         """Return the combined timeline of an event's deliveries."""
-        return self._of(event_id)
+        return self._of(event_id, actor)
 
     def destination(self, destination_id: str, *, actor: str = "") -> Sequence[TimelineEntry]:
         """Return a destination's timeline of configuration changes, throttling and dead letters."""
-        return self._of(destination_id)
+        return self._of(destination_id, actor)
 
-    def deaths(self, destination_id: str) -> Sequence[TimelineEntry]:
+    def deaths(self, destination_id: str, *, actor: str = "") -> Sequence[TimelineEntry]:
         """Return no entries, because :meth:`destination` already includes dead letters."""
         return ()
 
-    def redrive(self, redrive_id: str) -> Sequence[TimelineEntry]:
+    def redrive(self, redrive_id: str, *, actor: str = "") -> Sequence[TimelineEntry]:
         """Return a replay's timeline: planning, approval, start, halts and delivery outcomes."""
-        return self._of(redrive_id)
+        return self._of(redrive_id, actor)
 
-    def _of(self, subject: str) -> Sequence[TimelineEntry]:
-        return [record(TimelineEntry, one) for one in self._http.get("/history", subject=subject)["items"]]
+    def _of(self, subject: str, actor: str) -> Sequence[TimelineEntry]:
+        return [
+            record(TimelineEntry, one) for one in self._http.acting_as(actor).get("/history", subject=subject)["items"]
+        ]
 
 
 def examined(http: Http) -> Diagnosis:

@@ -1,6 +1,7 @@
 """The operations that ``Redrive`` and ``Client`` share. Annotate code that accepts either with :class:`Backend`.
 
-The library's classes document each method. A client ignores ``actor``, because its token identifies the caller.
+The library's classes document each method. These protocols are a stable subset: for newer operations and
+arguments, annotate with ``Redrive | Client``.
 """
 
 from __future__ import annotations

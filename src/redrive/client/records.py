@@ -27,6 +27,11 @@ def record(kind: Callable[..., T], shown: Mapping[str, Any]) -> T:
     return kind(**given)
 
 
+def decode(hint: Any, shown: Any) -> Any:
+    """Decode a JSON value as the type ``hint``."""
+    return _value(hint, "", shown)
+
+
 @cache
 def _fields(kind: Any) -> tuple[tuple[str, Any, bool], ...]:
     hints = get_type_hints(kind)

@@ -55,7 +55,7 @@ def _read(visit: Visit, name: str) -> Any:
     if text is None:
         return None
     if name == "redrive":
-        return visit.app.plans.show(text, actor=visit.actor).id  # checks access
+        return visit.app.plans.show(text, actor=visit.actor).id
     if one.kind is datetime:
         return read_past(text, visit.now, name)
     if one.kind is bool:

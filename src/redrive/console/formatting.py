@@ -13,6 +13,7 @@ from redrive.domain.outcome import Category
 from redrive.domain.recovery import LeftOut
 from redrive.domain.release import State
 from redrive.domain.text import plural as plural
+from redrive.domain.text import tenants_text
 from redrive.domain.units import DAY
 from redrive.insight.explanation import said as said
 from redrive.insight.situation import Does
@@ -184,4 +185,5 @@ FUNCTIONS: Final = {
     "dated": dated,
     "plural": plural,
     "said": said,
+    "tenants_text": tenants_text,
 }

@@ -15,7 +15,7 @@ from starlette.responses import HTMLResponse, RedirectResponse
 
 from redrive import __version__
 from redrive.console import formatting as words
-from redrive.domain.actor import Actor, Role
+from redrive.domain.actor import Actor, Role, event_types_of, tenants_of
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import RedriveError
 from redrive.insight.bounded_queries import Glance
@@ -184,7 +184,7 @@ class Visit(Asked):
 
         A tenant-restricted user always views one permitted tenant, so other tenants' data is never read or counted.
         """
-        asked, own = self.given("tenant"), self.actor.tenants
+        asked, own = self.given("tenant"), tenants_of(self.actor)
         if own is None:
             return asked
         return asked if asked in own else min(own)
@@ -208,8 +208,7 @@ class Visit(Asked):
     @property
     def event_types(self) -> tuple[str, ...] | None:
         """The event type patterns that the user is restricted to, or None if unrestricted."""
-        types = self.actor.event_types
-        return None if types is None else tuple(sorted(types))
+        return event_types_of(self.actor)
 
     @cached_property
     def destinations(self) -> dict[str, tuple[str, str]]:
@@ -318,9 +317,4 @@ class Visit(Asked):
     @cached_property
     def pauses(self) -> list[PauseView]:
         """The active pauses visible to the user."""
-        found = self.app.operations.pausing.board().pauses
-        if self.actor.sees_all:
-            return list(found)
-        tenants = self.actor.tenants or {tenant for tenant, _ in self.destinations.values()}
-        own = {"all": {""}, "tenant": tenants, "destination": self.destinations.keys()}
-        return [pause for pause in found if pause.name in own.get(pause.kind, ())]
+        return list(self.app.operations.pausing.board(actor=self.actor).pauses)

@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 import enum
-from typing import Self
+from typing import Final, Self
 
 from redrive.domain.event_filter import EventFilter, filter_matches
 from redrive.domain.handlers import SWEEPS
 from redrive.domain.values import check_label, check_slug
 from redrive.errors import Forbidden, InvalidInput
+
+
+class _Omitted(str):
+    __slots__ = ()
+
+
+DEFAULT_TENANT: Final[str] = _Omitted("default")
+"""The default of ``tenant`` arguments. Unlike an explicit ``"default"``, it does not confine an ID to that tenant."""
 
 
 class Role(enum.IntEnum):
@@ -53,16 +61,18 @@ class Actor(str):
         tenants: Tenants that the actor may access. None means all.
         event_types: Filters such as ``order.**``. If set, the actor may access only matching events and their
             deliveries.
+        selected_tenant: Tenant chosen with :meth:`within`, or None.
 
     Raises:
         InvalidInput: The name, the source or a filter is invalid.
     """
 
-    __slots__ = ("event_types", "role", "source", "tenants")
+    __slots__ = ("event_types", "role", "selected_tenant", "source", "tenants")
     role: Role
     source: str
     tenants: frozenset[str] | None
     event_types: frozenset[str] | None
+    selected_tenant: str | None
 
     def __new__(
         cls,
@@ -77,9 +87,31 @@ class Actor(str):
         made.source = check_slug(source, "source")
         made.tenants = tenants
         made.event_types = event_types
+        made.selected_tenant = None
         for text in event_types or ():
             EventFilter.parse(text)
         return made
+
+    def within(self, tenant: str | None) -> Actor:
+        """Return a copy of the actor whose IDs, names and filters are confined to a tenant. None changes nothing.
+
+        Its privileges stay: an admin can still set secrets, and run operations on the whole ledger.
+
+        Raises:
+            Forbidden: The tenant is outside the actor's scope.
+        """
+        if tenant is None:
+            return self
+        self.check_tenant(check_label(tenant, "tenant"))
+        actor = Actor(self, self.role, self.source, self.tenants, self.event_types)
+        actor.selected_tenant = tenant
+        return actor
+
+    def check_tenant(self, tenant: str) -> None:
+        """Raise :class:`~redrive.errors.Forbidden` if the tenant is outside the actor's scope."""
+        allowed = tenants_of(self)
+        if allowed is not None and tenant not in allowed:
+            raise Forbidden(f"{self} may only access these tenants: {', '.join(sorted(allowed))}", param="tenant")
 
     def may_touch(self, tenant: str) -> bool:
         """Return whether the actor has access to the tenant."""
@@ -101,8 +133,20 @@ def role_of(actor: str) -> Role:
 
 
 def tenants_of(actor: str) -> frozenset[str] | None:
-    """Return the tenants that the actor may access, or None for all."""
-    return actor.tenants if isinstance(actor, Actor) else None
+    """Return the tenants in the actor's scope: the selected tenant, or else the permitted ones. None means all."""
+    if not isinstance(actor, Actor):
+        return None
+    return actor.tenants if actor.selected_tenant is None else frozenset({actor.selected_tenant})
+
+
+def event_types_of(actor: str) -> tuple[str, ...] | None:
+    """Return the event type patterns that the actor is restricted to, sorted, or None for all."""
+    return tuple(sorted(actor.event_types)) if isinstance(actor, Actor) and actor.event_types is not None else None
+
+
+def is_confined(actor: str) -> bool:
+    """Return whether part of the ledger is outside the actor's scope, by restriction or by its own selection."""
+    return tenants_of(actor) is not None or not sees_all(actor)
 
 
 def sees_all(actor: str) -> bool:
@@ -111,8 +155,10 @@ def sees_all(actor: str) -> bool:
 
 
 def sees(actor: str, tenant: str, event_type: str | None) -> bool:
-    """Return whether the actor has access to both the tenant and the event type (None for jobs)."""
-    return not isinstance(actor, Actor) or (actor.may_touch(tenant) and actor.may_publish(event_type))
+    """Return whether both the tenant and the event type (None for jobs) are in the actor's scope."""
+    if not isinstance(actor, Actor):
+        return True
+    return actor.selected_tenant in (None, tenant) and actor.may_touch(tenant) and actor.may_publish(event_type)
 
 
 def permit(actor: str, least: Role, doing: str, *tenants: str | None, event_type: str | None = None) -> None:
@@ -128,7 +174,7 @@ def permit(actor: str, least: Role, doing: str, *tenants: str | None, event_type
     role = role_of(actor)
     if role < least:
         raise Forbidden(f"{role.person} cannot {doing}", param="actor", hint=f"this requires the {least.label} role")
-    own = tenants_of(actor)
+    own = actor.tenants if isinstance(actor, Actor) else None
     if own is not None and not own.issuperset(tenants):
         raise Forbidden(f"{actor} may only {doing} for these tenants: {', '.join(sorted(own))}", param="tenant")
     if tenants and isinstance(actor, Actor) and not actor.may_publish(event_type):

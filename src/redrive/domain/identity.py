@@ -247,6 +247,12 @@ def from_text(prefix: str, text: str) -> bytes:
     return number.to_bytes(16, "big")
 
 
+def is_id(text: str) -> bool:
+    """Return whether text has the form of a delivery, destination, event or replay ID."""
+    prefix, _, tail = text.partition("_")
+    return prefix in ("dlv", "dst", "evt", "rdr") and len(tail) == 26 and all(char in _DECODE for char in tail)
+
+
 @lru_cache(maxsize=4096, typed=True)
 def route_of(handler: str, envelope_version: int) -> int:
     """Return the 63-bit ID of a route: the handler and envelope version that a worker must support."""

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import codecs
 import re
+from collections.abc import Collection
+from itertools import islice
 from typing import Final
 
 _MARKS: Final = (
@@ -13,6 +15,8 @@ _MARKS: Final = (
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
+
+_NAMED_TENANTS: Final = 10
 
 
 def as_utf8(data: bytes) -> bytes:
@@ -32,3 +36,9 @@ def plural(count: int, noun: str) -> str:
     if count == 1:
         return f"1 {noun}"
     return f"{count:,} {noun[:-1]}ies" if re.search("[^aeiou]y$", noun) else f"{count:,} {noun}s"
+
+
+def tenants_text(tenants: Collection[str]) -> str:
+    """Name the tenants that an action affects, for its preview: ``tenants: acme, zenith``. Lists at most ten."""
+    names = ", ".join(islice(tenants, _NAMED_TENANTS))
+    return f"tenant{'s' * (len(tenants) != 1)}: {names}{' and others' * (len(tenants) > _NAMED_TENANTS)}"

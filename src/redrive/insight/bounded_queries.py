@@ -8,6 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
+from redrive.access import lookup
 from redrive.domain.actor import sees_all
 from redrive.domain.delivery import Disposition, Hold
 from redrive.ledger.base import Ledger
@@ -79,11 +80,13 @@ class Glance:
 
     def __init__(self, ledger: Ledger, actor: str = "library") -> None:
         self._ledger = ledger
+        self._actor = actor
         self._in_parts = sees_all(actor)
         """Whether to return partial pages. They reveal total volume, so restricted actors always get full pages."""
 
     def deliveries(self, filters: DeliveryFilter, *, after: str | None, limit: int) -> Page[DeliveryView]:
         """List matching deliveries, newest first. Continue from ``Page.next``, even if the page is short."""
+        filters = self._in_scope(filters)
         if not filters.held and replace(filters, **_ANYWHERE) == _IN_DOUBT:
             found = self._ledger.read_sync(lambda tx: _waiting_with_unknown_outcome(tx, filters, after, limit))
             if found is not None:
@@ -96,6 +99,7 @@ class Glance:
 
     def dead(self, filters: DeadFilter, *, after: str | None, limit: int) -> Page[DeadLetterView]:
         """List matching open dead letters, newest first. Continue from ``Page.next``, even if the page is short."""
+        filters = self._in_scope(filters)
         if not self._in_parts:
             return self._ledger.read_sync(lambda tx: search.search_dead(tx, filters, after, limit))
         return self._scan_in_chunks(
@@ -104,10 +108,12 @@ class Glance:
 
     def count(self, filters: DeadFilter) -> Count:
         """Count matching dead letters, up to 10,000."""
+        filters = self._in_scope(filters)
         return self._ledger.read_sync(lambda tx: search.glance_count(tx, filters, _MAX_COUNT))
 
     def errors(self, filters: DeadFilter) -> tuple[list[ErrorGroup], bool]:
         """Group the newest matching dead letters by error. Also return whether older matches may exist."""
+        filters = self._in_scope(filters)
         groups = self._ledger.read_sync(lambda tx: error_groups(tx, filters, _MAX_COUNT))
         return groups, sum(group.count for group in groups) == _MAX_COUNT
 
@@ -142,6 +148,9 @@ class Glance:
 
         estimate = self._ledger.estimate()
         return self._ledger.read_sync(query)
+
+    def _in_scope(self, filters: lookup.Filters) -> lookup.Filters:
+        return self._ledger.read_sync(lambda tx: lookup.search_filters(tx, self._actor, filters))
 
     def _scan_in_chunks(self, part: _ChunkQuery[T], after: str | None, limit: int) -> Page[T]:
         ends, items = time.monotonic() + _TIME_LIMIT_S, list[T]()

@@ -10,7 +10,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from redrive.domain.actor import sees, sees_all
+from redrive.access import lookup
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, get, operation
+from redrive.domain.actor import Role, sees_all
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.outcome import Category
 from redrive.domain.units import DAY, MINUTE
@@ -26,7 +28,6 @@ from redrive.ledger.limits import gates
 from redrive.ledger.limits.credentials import refused, sharing
 from redrive.ledger.limits.gate_names import Names, near
 from redrive.ledger.limits.gates import GateView
-from redrive.ledger.queries import timeline
 from redrive.ledger.records import Count, Record
 from redrive.ledger.statements import ledger_now, sql
 from redrive.ledger.stats import fairness as figured
@@ -105,6 +106,7 @@ class Insight:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
+    @operation(Role.VIEWER, "explain delays", endpoint=get("/why", "explain"))
     def why(
         self,
         target: str | None = None,
@@ -113,6 +115,7 @@ class Insight:
         tenant: str | None = None,
         handler: str | None = None,
         credential: str | None = None,
+        actor: str = "library",
     ) -> Because:
         """Explain why a target is not making progress. Without arguments, explain the whole system.
 
@@ -122,6 +125,7 @@ class Insight:
             tenant: A tenant name. Combined with a destination, the tenant that owns it.
             handler: A handler name. Cannot be combined with other arguments.
             credential: A credential scope. Cannot be combined with other arguments.
+            actor: User whose permissions apply.
 
         Raises:
             NotFound: The target does not exist.
@@ -137,9 +141,9 @@ class Insight:
             now = ledger_now(tx, estimate)
             raw = parse(target) if target is not None and not any(named.values()) else None
             if target is not None and raw is not None:
-                return _delivery(tx, now, timeline.find(tx, target))
+                return _delivery(tx, now, lookup.delivery(tx, actor, target))
             if handler is None and credential is None:
-                return _group(tx, now, _resolve(tx, target, destination, tenant))
+                return _group(tx, now, _resolve(tx, actor, target, destination, tenant))
             kind = GateKind.HANDLER if credential is None else GateKind.CREDENTIAL
             if [target, *named.values()].count(None) != len(named):
                 raise InvalidInput(f"--{kind.label} cannot be combined with another target", param=kind.label)
@@ -147,6 +151,9 @@ class Insight:
 
         return self._ledger.read_sync(query)
 
+    @operation(
+        Role.VIEWER, "view deliveries", BY_EVENT_TYPE, get("/deliveries/{delivery}/explanation", "explain_delivery")
+    )
     def explain(self, delivery_id: str, *, actor: str = "library") -> Explanation:
         """Explain a delivery's state, its next step and whether it may have taken effect.
 
@@ -160,15 +167,14 @@ class Insight:
         estimate = self._ledger.estimate()
 
         def query(tx: Tx) -> Explanation:
-            seq = timeline.find(tx, delivery_id)
+            seq = lookup.delivery(tx, actor, delivery_id)
             known = explanation.load(tx, ledger_now(tx, estimate), seq, sees_all=sees_all(actor))
-            if not sees(actor, known.view.tenant, known.view.event_type):
-                raise timeline.missing(delivery_id)
             return explanation.describe(known)
 
         return self._ledger.read_sync(query)
 
-    def closed(self, found: Sequence[GateView], now: int) -> list[str]:
+    @operation(Role.VIEWER, "view limits")
+    def closed(self, found: Sequence[GateView], now: int, *, actor: str = "library") -> list[str]:
         """Describe the receiver rate limiting and circuit breaker state of each limit scope, as read at ``now``."""
 
         def query(tx: Tx) -> list[str]:
@@ -180,19 +186,22 @@ class Insight:
 
         return self._ledger.read_sync(query) if found else []
 
-    def failing(self) -> list[FailingDestination]:
+    @operation(Role.VIEWER, "view destinations", BY_TENANT)
+    def failing(self, *, actor: str = "library") -> list[FailingDestination]:
         """List failing destinations with waiting deliveries or dead letters from the last day, worst first."""
         return [
             FailingDestination(one.destination, one.name, one.since_at)
-            for one in Overview(self._ledger).situation(DAY).standings
+            for one in Overview(self._ledger).situation(DAY, tenant=lookup.only_tenant(actor)).standings
             if is_incident(one.destination, one.does, one.waits + one.total)
         ]
 
-    def figures(self, window_us: int = WINDOW_US) -> Figures:
+    @operation(Role.VIEWER, "view statistics", endpoint=get("/figures", "show_figures"))
+    def figures(self, window_us: int = WINDOW_US, *, actor: str = "library") -> Figures:
         """Return statistics for all workers over a recent time window.
 
         Args:
             window_us: Length of the window in microseconds, from 1 minute to 6 hours. Resolution is one minute.
+            actor: User whose permissions apply.
 
         Raises:
             InvalidInput: The window is out of range.
@@ -227,34 +236,25 @@ def _known(tx: Tx, now: int, gate: Gate) -> Gate:
     )
 
 
-def _resolve(tx: Tx, target: str | None, destination: str | None, tenant: str | None) -> Gate:
+def _resolve(tx: Tx, actor: str, target: str | None, destination: str | None, tenant: str | None) -> Gate:
     if target is not None and destination is not None:
         raise InvalidInput("specify either a target or --destination, not both", param="target")
     wanted = destination if destination is not None else target
     if wanted is None:
         return Gate(GateKind.ALL) if tenant is None else _tenant(tx, tenant)
-    found = [
-        (row.destination_id, row.tenant)
-        for row in registry.listed(tx, tenant)
-        if wanted in (row.destination_id, row.name)
-    ]
-    if len(found) > 1:
-        raise InvalidInput(
-            f"tenants {', '.join(sorted(whose for _, whose in found))} each have a destination {wanted!r}",
-            param="tenant",
-            hint="add --tenant, or use the destination's ID",
-        )
+    row = lookup.find_destination(tx, actor, wanted, tenant)
     is_destination, is_tenant = map(bool, tx.rows(sql("why_known"), (wanted,))[0])
+    is_destination = is_destination and registry.find(tx, wanted) is None  # not a webhook destination out of scope
     if destination is not None or tenant is not None:
         is_tenant = False
-    if (found or is_destination) and is_tenant:
+    if (row is not None or is_destination) and is_tenant:
         raise InvalidInput(
             f"{wanted!r} is both a destination and a tenant",
             param="target",
             hint=f"use --destination {wanted} or --tenant {wanted}",
         )
-    if found:
-        return Gate(GateKind.DESTINATION, found[0][0])
+    if row is not None:
+        return Gate(GateKind.DESTINATION, row.destination_id)
     if is_destination:
         return Gate(GateKind.DESTINATION, wanted)
     if is_tenant:

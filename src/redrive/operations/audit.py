@@ -9,7 +9,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import fields
 from typing import Final
 
-from redrive.domain.actor import tenants_of
+from redrive.access import lookup
+from redrive.access.declaration import BY_EVENT_TYPE, operation
+from redrive.domain.actor import Role, sees_all, tenants_of
+from redrive.domain.identity import is_id
+from redrive.errors import Forbidden
 from redrive.ledger.base import Ledger
 from redrive.ledger.integrity.audit_chain import ChainReport, Checkpoint, checkpoint, examine, read_checkpoints
 from redrive.ledger.limits import gate_names as names
@@ -43,6 +47,7 @@ class Audit:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
+    @operation(Role.VIEWER, "view the audit log", BY_EVENT_TYPE)
     def list(
         self,
         filters: AuditFilter | None = None,
@@ -53,30 +58,34 @@ class Audit:
     ) -> Page[Change]:
         """Return a page of audit entries, newest first.
 
-        Entries are not filtered by tenant. For a tenant-restricted user, filter by a target that the user may access.
+        A restricted actor must set ``target`` to the ID of a delivery, destination or replay that it may access.
 
         Args:
             filters: Conditions to match. None matches all entries.
             after: ``Page.next`` of the previous page.
             limit: Maximum number of entries to return.
-            actor: User whose tenants determine which destination names are shown.
+            actor: User whose permissions apply.
         """
 
         def query(tx: Tx) -> Page[Change]:
+            if not sees_all(actor):
+                _check_target(tx, actor, (filters and filters.target) or "")
             page = search.search_audit(tx, filters or AuditFilter(), after, limit)
-            called = names.labels(tx, tenants_of(actor))
+            called = names.labels(tx, None if sees_all(actor) else tenants_of(actor))
             return Page([Change.of(entry, called) for entry in page.items], page.next)
 
         return self._ledger.read_sync(query)
 
-    def lately(self, since: int) -> tuple[Count, int]:
+    @operation(Role.VIEWER, "view the audit log")
+    def lately(self, since: int, *, actor: str = "library") -> tuple[Count, int]:
         """Return the number of changes and of distinct actors since a Unix time in microseconds."""
         changes, people, looked, oldest = self._ledger.read_sync(
             lambda tx: tx.rows(sql("audit_lately"), (since, REFUSED, ENGINE, _SCAN_LIMIT))
         )[0]
         return Count(changes, more=looked == _SCAN_LIMIT and oldest >= since), people
 
-    def export(self, filters: AuditFilter | None = None) -> Iterator[AuditEntry]:
+    @operation(Role.VIEWER, "view the audit log")
+    def export(self, filters: AuditFilter | None = None, *, actor: str = "library") -> Iterator[AuditEntry]:
         """Stream the raw entries that match ``filters``, oldest first. Use :func:`csv_lines` to format them as CSV."""
         chosen, last = filters or AuditFilter(), 0
 
@@ -96,22 +105,28 @@ class Audit:
             why: Reason for the denial.
         """
 
-        def operation(tx: Tx, now: int) -> int:
+        def write(tx: Tx, now: int) -> int:
             append_audit(tx, now, actor, REFUSED, doing, None, None, why)
             number: int = tx.rows(sql("audit_last"))[0][1]
             return number
 
-        return self._ledger.transact_sync(operation, "operator")
+        return self._ledger.transact_sync(write, "operator")
 
-    def checkpoint(self) -> Checkpoint:
+    @operation(Role.VIEWER, "verify the audit log")
+    def checkpoint(self, *, actor: str = "library") -> Checkpoint:
         """Return the current head of the audit log's hash chain.
 
         ``str(checkpoint)`` is one line. Store it where users with write access to the ledger cannot change it.
         """
         return checkpoint(self._ledger)
 
+    @operation(Role.VIEWER, "verify the audit log")
     def verify(
-        self, checkpoints: str | Iterable[Checkpoint] = (), progress: Callable[[int, int], None] | None = None
+        self,
+        checkpoints: str | Iterable[Checkpoint] = (),
+        progress: Callable[[int, int], None] | None = None,
+        *,
+        actor: str = "library",
     ) -> ChainReport:
         """Verify the audit log's hash chain and report the first invalid entry. Safe while workers run.
 
@@ -126,6 +141,21 @@ class Audit:
         """
         kept = read_checkpoints(checkpoints) if isinstance(checkpoints, str) else checkpoints
         return examine(self._ledger, kept, progress)
+
+
+def _check_target(tx: Tx, actor: str, target: str) -> None:
+    """Check that an audit target is the ID of an object in the actor's scope."""
+    kind = target[:3] if is_id(target) else None
+    if kind == "dlv":
+        lookup.delivery(tx, actor, target)
+    elif kind == "rdr":
+        lookup.replay(tx, actor, target)
+    elif kind != "dst" or lookup.destination(tx, actor, target).destination_id != target:
+        raise Forbidden(
+            "the audit log requires access to all tenants and event types",
+            param="actor",
+            hint="filter by the ID of one of your deliveries, destinations or replays",
+        )
 
 
 def csv_lines(records: Iterable[Record], names: Sequence[str] = AUDITED) -> Iterator[str]:

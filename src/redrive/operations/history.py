@@ -6,10 +6,11 @@ import json
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from redrive.domain.actor import tenants_of
+from redrive.access import lookup
+from redrive.access.declaration import BY_TENANT, operation
+from redrive.domain.actor import Role, sees, sees_all, tenants_of
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.identity import from_text, to_text
-from redrive.errors import NotFound
+from redrive.domain.identity import to_text
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names as names
 from redrive.ledger.limits import gates
@@ -40,59 +41,63 @@ class History:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
-    def event(self, event_id: str) -> Sequence[TimelineEntry]:
+    @operation(Role.VIEWER, "view timelines", BY_TENANT)
+    def event(self, event_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
         """Return the combined timeline of an event's deliveries. Each entry's ``facts`` identify the delivery.
 
         Raises:
             NotFound: The event does not exist.
         """
-        raw = from_text("evt", event_id.strip())
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            if not tx.rows(sql("event_find"), (raw,)):
-                raise NotFound(f"no event {event_id} on this ledger", param="id", hint="see: redrive delivery list")
-            called = names.labels(tx)
+            raw, called = lookup.event(tx, actor, event_id), names.labels(tx, tenants_of(actor))
             found: list[TimelineEntry] = []
             for seq, delivery_id, destination in tx.rows(sql("event_whole"), (raw, MOST)):
                 where = {"delivery": to_text("dlv", delivery_id), "destination": destination}
                 name = called.get(destination, destination)
                 found += (
                     TimelineEntry(each.at, each.kind, f"{name}: {each.text}", {**each.facts, **where})
-                    for each in timeline.timeline(tx, seq)
+                    for each in timeline.timeline(tx, seq, counted=sees_all(actor))
                 )
             return sorted(found, key=lambda each: each.at)
 
         return self._ledger.read_sync(query)
 
+    @operation(Role.VIEWER, "view timelines", BY_TENANT)
     def destination(self, destination_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
         """Return a destination's audit entries, circuit breaker changes and throttling caused by its responses."""
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            gate = Gate(GateKind.DESTINATION, destination_id)
+            gate = lookup.gate(tx, actor, Gate(GateKind.DESTINATION, destination_id))
             told = [
                 TimelineEntry(at, what, f"{what.replace('_', ' ')}: {why}" + _until(until), {"reason": why})
                 for at, until, what, why in gates.history(tx, gate, MOST)
             ]
-            return sorted([*_audit_entries(tx, destination_id, actor), *told], key=lambda each: each.at)
+            return sorted([*_audit_entries(tx, gate.name, actor), *told], key=lambda each: each.at)
 
         return self._ledger.read_sync(query)
 
-    def deaths(self, destination_id: str) -> Sequence[TimelineEntry]:
+    @operation(Role.VIEWER, "view timelines", BY_TENANT)
+    def deaths(self, destination_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
         """Return a timeline of a destination's recent dead letters and replays."""
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            found, views = list(_dead_letter_entries(tx, destination_id)), redrives.listed(tx, limit=LATELY)
+            key = lookup.gate(tx, actor, Gate(GateKind.DESTINATION, destination_id)).name
+            found, views = list(_dead_letter_entries(tx, key, actor)), redrives.listed(tx, limit=LATELY)
             for view in views:
-                if any(group["destination"] == destination_id for group in view.shown.get("groups", ())):
-                    found += _audit_entries(tx, view.id)
-            if len(views) == LATELY:
+                if lookup.sees_replay(actor, view) and any(
+                    group["destination"] == key for group in view.shown.get("groups", ())
+                ):
+                    found += _audit_entries(tx, view.id, actor)
+            if len(views) == LATELY and sees_all(actor):
                 text = f"only the latest {LATELY} replays were searched; see: redrive plan list"
                 found.append(TimelineEntry(views[-1].created_at, "cut", text, {"told": LATELY}))
             return sorted(found, key=lambda each: each.at)
 
         return self._ledger.read_sync(query)
 
-    def redrive(self, redrive_id: str) -> Sequence[TimelineEntry]:
+    @operation(Role.VIEWER, "view timelines", BY_TENANT)
+    def redrive(self, redrive_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
         """Return a replay's timeline: planning, approval, start, halts and delivery outcomes.
 
         Raises:
@@ -100,7 +105,7 @@ class History:
         """
 
         def query(tx: Tx) -> list[TimelineEntry]:
-            view = redrives.found(tx, redrive_id)
+            view = lookup.replay(tx, actor, redrive_id)
             unknown = "an event" if view.is_resend else "a delivery since deleted by ledger retention"
             ended = [
                 TimelineEntry(
@@ -109,7 +114,7 @@ class History:
                 for raw, state, why, at, _ in tx.rows(sql("redrive_items"), (view.number, 0, 0, MOST))
                 if state in _ENDED
             ]
-            told = sorted([*_audit_entries(tx, view.id), *ended], key=lambda each: each.at)
+            told = sorted([*_audit_entries(tx, view.id, actor), *ended], key=lambda each: each.at)
             if view.selected > MOST:
                 text = f"showing the first {MOST} of {view.selected:,} deliveries; see: redrive plan items {view.id}"
                 told.append(TimelineEntry(told[-1].at, "cut", text, {"told": MOST, "selected": view.selected}))
@@ -118,7 +123,7 @@ class History:
         return self._ledger.read_sync(query)
 
 
-def _audit_entries(tx: Tx, target: str, actor: str = "library") -> Iterator[TimelineEntry]:
+def _audit_entries(tx: Tx, target: str, actor: str) -> Iterator[TimelineEntry]:
     """Yield a target's audit entries, oldest first."""
     called = names.labels(tx, tenants_of(actor))
     for entry in reversed(search.search_audit(tx, AuditFilter(target=target), None, MOST).items):
@@ -126,18 +131,23 @@ def _audit_entries(tx: Tx, target: str, actor: str = "library") -> Iterator[Time
         text = f"{change.did} by {entry.actor}" + (f": {entry.reason}" if entry.reason else "")
         text += f" ({change.change})" if change.change else ""
         facts = {"entry": entry.entry, "actor": entry.actor, "reason": entry.reason, "change": change.change}
+        if not sees_all(actor):
+            del facts["entry"]  # entry numbers reveal other tenants' activity
         if entry.action == "destination.tested":
             facts["ok"] = bool(json.loads(entry.after or "{}").get("ok"))
         yield TimelineEntry(entry.at, entry.action, text, facts)
 
 
-def _dead_letter_entries(tx: Tx, destination_id: str) -> Iterator[TimelineEntry]:
+def _dead_letter_entries(tx: Tx, destination_id: str, actor: str) -> Iterator[TimelineEntry]:
     """Yield a destination's latest dead letters in any state, with a notice if the list is truncated."""
-    page = search.search_dead(tx, DeadFilter(destination=destination_id, state=None), None, LATELY)
+    filters = lookup.narrow(tx, actor, DeadFilter(destination=destination_id, state=None))
+    page = search.search_dead(tx, filters, None, LATELY)
     if page.next is not None:
         text = f"showing the latest {LATELY} dead letters; see: redrive dead list --destination {destination_id}"
         yield TimelineEntry(page.items[-1].died_at, "cut", text, {"told": LATELY})
     for letter in page.items:
+        if not sees(actor, letter.tenant, letter.event_type):
+            continue
         last = letter.category if letter.last_status is None else f"{letter.category} {letter.last_status}"
         text = f"{letter.delivery} is a dead letter: {letter.cause}, last {last}"
         yield TimelineEntry(letter.died_at, "dead_letter", text, {"delivery": letter.delivery, "state": letter.state})

@@ -6,8 +6,11 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from redrive.domain.actor import Role, permit
+from redrive.access import lookup
+from redrive.access.declaration import operation
+from redrive.domain.actor import Role, is_confined
 from redrive.domain.gates import Gate, GateKind, Limit, Rate, WhenFull
+from redrive.domain.identity import is_id
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
@@ -35,11 +38,13 @@ class Limits:
         self._ledger = ledger
         self._configured = dict(configured or {})
 
-    def list(self) -> list[GateView]:
+    @operation(Role.VIEWER, "view limits")
+    def list(self, *, actor: str = "library") -> list[GateView]:
         """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed."""
         found = self._ledger.read_sync(lambda tx: gates.every(tx, self._ledger.estimate()))
         return [view for view in found if view.in_force]
 
+    @operation(Role.OPERATOR, "set limits")
     def set(
         self,
         gate: Gate,
@@ -65,7 +70,7 @@ class Limits:
             Conflict: The current limit differs from ``seen``.
             InvalidInput: No field was given, or the limit is not valid for this scope.
         """
-        _check(gate, actor)
+        self._check(gate, actor)
         if reason is not None:
             check_reason(reason)
         if not changes:
@@ -75,7 +80,7 @@ class Limits:
         if isinstance(changes.get("rate"), str):
             changes["rate"] = Rate.parse(changes["rate"])
 
-        def operation(tx: Tx, now: int) -> GateView:
+        def write(tx: Tx, now: int) -> GateView:
             tx.rows(sql("gates_lock"))  # lock before reading, so that a concurrent change is not lost
             before = current = gates.limit_at(tx, gate)
             _check_seen(gate, seen, before)
@@ -88,8 +93,9 @@ class Limits:
                 return gates.clear_limit(tx, now, gate, actor=actor, reason=reason, configured=self._by_id(tx))
             return gates.set_limit(tx, now, gate, wanted, actor=actor, reason=reason)
 
-        return self._ledger.transact_sync(operation)
+        return self._ledger.transact_sync(write)
 
+    @operation(Role.OPERATOR, "set limits")
     def clear(
         self, gate: Gate, *, reason: str | None = None, actor: str = "library", seen: Limit | None = None
     ) -> None:
@@ -105,18 +111,19 @@ class Limits:
             NotFound: The scope has no limit.
             Conflict: The limit comes from the configuration or differs from ``seen``.
         """
-        _check(gate, actor)
+        self._check(gate, actor)
         if reason is not None:
             check_reason(reason)
 
-        def operation(tx: Tx, now: int) -> None:
+        def write(tx: Tx, now: int) -> None:
             if seen is not None:
                 tx.rows(sql("gates_lock"))
                 _check_seen(gate, seen, gates.limit_at(tx, gate))
             gates.clear_limit(tx, now, gate, actor=actor, reason=reason, configured=self._by_id(tx))
 
-        self._ledger.transact_sync(operation)
+        self._ledger.transact_sync(write)
 
+    @operation(Role.OPERATOR, "set limits")
     def unblock(self, gate: Gate, *, reason: str, actor: str = "library") -> None:
         """Lift a block caused by a destination's responses, and close its circuit breaker.
 
@@ -128,18 +135,25 @@ class Limits:
         Raises:
             NotFound: The scope is not blocked and has no open circuit breaker.
         """
-        _check(gate, actor)
+        self._check(gate, actor)
         check_reason(reason)
 
-        def operation(tx: Tx, now: int) -> None:
+        def write(tx: Tx, now: int) -> None:
             closed = gate.kind is GateKind.DESTINATION and switched.close_breaker(tx, now, gate.name)
             gates.unblock(tx, now, gate, actor=actor, reason=reason, closed=closed)
 
-        self._ledger.transact_sync(operation)
+        self._ledger.transact_sync(write)
 
+    @operation(Role.OPERATOR, "set limits")
     def apply(self, *, actor: str = "configuration") -> None:
         """Apply the configured limits, keeping operator overrides. Workers call this at startup."""
         self._ledger.transact_sync(lambda tx, now: gates.apply_configured(tx, now, self._by_id(tx), actor=actor))
+
+    def _check(self, gate: Gate, actor: str) -> None:
+        gates.check(gate, Limit())
+        check_label(actor, "actor")
+        if is_confined(actor):
+            self._ledger.read_sync(lambda tx: lookup.gate(tx, actor, gate))
 
     def _by_id(self, tx: Tx) -> dict[Gate, Limit]:
         """Resolve destination names in the configured limits to IDs. A limit set by ID overrides one set by name."""
@@ -147,7 +161,8 @@ class Limits:
             return self._configured
         named: dict[str, list[str]] = {}
         for row in registry.listed(tx, None):
-            named.setdefault(row.name, []).append(row.destination_id)
+            if not is_id(row.name):  # another destination's ID keeps its own limit
+                named.setdefault(row.name, []).append(row.destination_id)
         found: dict[Gate, Limit] = {}
         for gate, limit in self._configured.items():
             if gate.kind is GateKind.DESTINATION and gate.name in named:
@@ -166,9 +181,3 @@ def _check_seen(gate: Gate, seen: Limit | None, now: Limit) -> None:
             param="gate",
             hint="review the current limit and try again",
         )
-
-
-def _check(gate: Gate, actor: str) -> None:
-    gates.check(gate, Limit())
-    check_label(actor, "actor")
-    permit(actor, Role.OPERATOR, "set limits", None)

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass
 
-from redrive.domain.actor import Actor, tenants_of
-from redrive.domain.event_filter import EventFilter
+from redrive.access import lookup
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
+from redrive.domain.actor import Role, sees_all, tenants_of
 from redrive.domain.gates import Gate, GateKind
 from redrive.errors import NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names as names
 from redrive.ledger.queries.criteria import DeadFilter, DeliveryFilter
-from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
 
 
@@ -37,13 +35,15 @@ class Naming:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
-    def meant(self, gate: Gate, *, tenant: str | None = None, as_is: bool = False) -> Meant:
+    @operation(Role.VIEWER, "resolve limit scopes", BY_TENANT)
+    def meant(self, gate: Gate, *, tenant: str | None = None, as_is: bool = False, actor: str = "library") -> Meant:
         """Resolve a scope name entered by a user.
 
         Args:
             gate: Scope with the name as entered.
             tenant: Tenant that owns the destination.
             as_is: Treat the name as a job destination, without looking up webhook destinations.
+            actor: User whose permissions apply.
 
         Raises:
             InvalidInput: Several tenants have a destination with this name.
@@ -51,42 +51,49 @@ class Naming:
         """
 
         def query(tx: Tx) -> Meant:
-            gates, other = [gate], False
-            if gate.kind is GateKind.DESTINATION and as_is:
-                other = any(row.name == gate.name for row in registry.listed(tx, None))
-            elif gate.kind is GateKind.DESTINATION:
-                gates = names.destination(tx, gate.name, tenant)
-            seen = tuple(names.seen(tx, one) for one in gates)
-            return Meant(tuple(gates), seen, None if any(seen) else names.near(tx, gate), other or any(seen[1:]))
+            if gate.kind is not GateKind.DESTINATION or as_is:
+                gates = [lookup.gate(tx, actor, gate)]
+                other = as_is and any(row.name == gate.name for row in lookup.visible_destinations(tx, actor))
+            else:
+                gates, other = _destination_scopes(tx, actor, gate, tenant), False
+            seen = tuple(names.seen(tx, scope) for scope in gates)
+            similar = None if any(seen) or not sees_all(actor) else names.near(tx, gate)
+            return Meant(tuple(gates), seen, similar, other or any(seen[1:]))
 
         return self._ledger.read_sync(query)
 
-    def unknown(self, filters: DeadFilter | DeliveryFilter) -> NotFound | None:
+    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
+    def unknown(self, filters: DeadFilter | DeliveryFilter, *, actor: str = "library") -> NotFound | None:
         """Return an error, with a suggestion, if the filters contain an unknown name. Use after an empty search."""
+        if not sees_all(actor):  # the answer would reveal names outside the actor's scope
+            return None
         wanted = {name: getattr(filters, name) for name in ("destination", "handler", "tenant")}
         return self._ledger.read_sync(lambda tx: names.unknown(tx, **wanted))
 
-    def labels(self) -> dict[str, str]:
+    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
+    def labels(self, *, actor: str = "library") -> dict[str, str]:
         """Map destination IDs to unique display names, such as ``acme`` or ``acme of tenant one``."""
-        return self._ledger.read_sync(names.labels)
+        return self._ledger.read_sync(lambda tx: names.labels(tx, tenants_of(actor)))
 
+    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
     def destinations(self, actor: str = "library") -> dict[str, tuple[str, str]]:
         """Map destination IDs to (tenant, name) for destinations within the actor's tenants and event types."""
-        rows, wanted = self._ledger.read_sync(lambda tx: (registry.listed(tx, None), _wanted(tx, actor)))
-        own = tenants_of(actor)
-        return {
-            row.destination_id: (row.tenant, row.name)
-            for row in rows
-            if (own is None or row.tenant in own) and wanted(row.destination_id)
-        }
+        rows = self._ledger.read_sync(lambda tx: lookup.visible_destinations(tx, actor))
+        return {row.destination_id: (row.tenant, row.name) for row in rows}
+
+    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
+    def destination_key(self, name: str, *, tenant: str | None = None, actor: str = "library") -> str:
+        """Convert a destination that a user entered to a filter value: a webhook destination's ID, or else the name.
+
+        Raises:
+            InvalidInput: Several tenants have a destination with this name.
+        """
+        return self._ledger.read_sync(lambda tx: lookup.destination_key(tx, actor, name, tenant))
 
 
-def _wanted(tx: Tx, actor: str) -> Callable[[str], bool]:
-    """Return a function that tests whether a destination subscribes to any of the actor's event types."""
-    if not isinstance(actor, Actor) or actor.event_types is None:
-        return lambda destination: True
-    own = [EventFilter.parse(text) for text in actor.event_types]
-    known: dict[str, bool] = {}
-    for destination, text in tx.rows(sql("subscriptions")):
-        known[destination] = known.get(destination, False) or any(map(EventFilter.parse(text).overlaps, own))
-    return lambda destination: known.get(destination, True)  # no subscriptions means all events
+def _destination_scopes(tx: Tx, actor: str, gate: Gate, tenant: str | None) -> list[Gate]:
+    """Return the scopes that a destination's name can refer to: the webhook destination, then the job destination."""
+    if tenant is not None or gate.name.startswith("dst_") or not sees_all(actor):  # tenants share job destinations
+        return [Gate(gate.kind, lookup.destination(tx, actor, gate.name, tenant).destination_id)]
+    row = lookup.find_destination(tx, actor, gate.name)
+    return [gate] if row is None else [Gate(gate.kind, row.destination_id), gate]

@@ -8,18 +8,20 @@ from contextlib import suppress
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from redrive.domain.actor import Role, permit, sees, sees_all
+from redrive.access import lookup
+from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
+from redrive.domain.actor import Role, sees, sees_all, tenants_of
 from redrive.domain.delivery import Disposition
-from redrive.domain.gates import GateKind
 from redrive.domain.identity import Key, delivery_id, event_id, from_text, look_alikes, to_text
 from redrive.domain.policy import Policy
 from redrive.domain.results import JobProgress
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.base import Ledger
-from redrive.ledger.limits import admission
+from redrive.ledger.limits import admission, gate_names
 from redrive.ledger.queries import legacy_cursors as old_cursors
 from redrive.ledger.queries import timeline as timelines
+from redrive.ledger.queries.criteria import DeadFilter, DeliveryFilter
 from redrive.ledger.records import (
     AttemptView,
     DeadCount,
@@ -30,7 +32,8 @@ from redrive.ledger.records import (
     TimelineEntry,
 )
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import destinations as registry
+from redrive.ledger.stats import fleet
+from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import policy_of
 from redrive.ledger.tx import Tx
@@ -38,15 +41,14 @@ from redrive.operations.results import JobResult, read_result
 
 if TYPE_CHECKING:
     from redrive.ledger.integrity.verify import ClockRepair, Report
-    from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
     from redrive.ledger.queries.search import Page
-    from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
     from redrive.ledger.tables.retention import Purged, RetentionRules, RetentionView
     from redrive.operations.naming import Naming
     from redrive.operations.pausing import Pausing
 
 PAGE = 50
 MAX_PAGE = 1000
+_LATEST = 2**63 - 1
 _HANDLERS = 20
 _NAMED = 20_000
 """Maximum number of candidate IDs per key lookup. A job key has one candidate per handler and tenant."""
@@ -61,8 +63,14 @@ class Operations:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
+    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
     def search(
-        self, filters: DeliveryFilter | None = None, *, after: str | None = None, limit: int = PAGE
+        self,
+        filters: DeliveryFilter | None = None,
+        *,
+        after: str | None = None,
+        limit: int = PAGE,
+        actor: str = "library",
     ) -> Page[DeliveryView]:
         """Return a page of deliveries, newest first.
 
@@ -70,13 +78,19 @@ class Operations:
             filters: Conditions to match. None matches all deliveries.
             after: ``Page.next`` of the previous page.
             limit: Page size, from 1 to 1,000.
+            actor: User whose permissions apply.
         """
         from redrive.ledger.queries import search
-        from redrive.ledger.queries.filters import DeliveryFilter
 
-        chosen, begins = filters or DeliveryFilter(), old_cursors.read(old_cursors.DELIVERIES, after)
-        return self._ledger.read_sync(lambda tx: search.search_deliveries(tx, chosen, begins, _bounded(limit)))
+        def query(tx: Tx) -> Page[DeliveryView]:
+            start = old_cursors.read(old_cursors.DELIVERIES, lookup.cursor(tx, actor, after))
+            return search.search_deliveries(
+                tx, lookup.search_filters(tx, actor, filters or DeliveryFilter()), start, _bounded(limit)
+            )
 
+        return self._ledger.read_sync(query)
+
+    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE, get("/deliveries/{delivery}", "show_delivery"))
     def show(self, delivery_id: str, *, actor: str = "library") -> DeliveryView:
         """Return a delivery's current state.
 
@@ -87,15 +101,7 @@ class Operations:
         Raises:
             NotFound: The delivery does not exist, or the actor may not access it. The error is the same for both.
         """
-        try:
-            view = self._ledger.read_sync(lambda tx: timelines.show(tx, timelines.find(tx, delivery_id)))
-        except NotFound:
-            if sees_all(actor):
-                raise
-            raise timelines.missing(delivery_id) from None
-        if not sees(actor, view.tenant, view.event_type):
-            raise timelines.missing(delivery_id)
-        return view
+        return self._ledger.read_sync(lambda tx: timelines.show(tx, lookup.delivery(tx, actor, delivery_id)))
 
     def cursor(self, following: str | None) -> str | None:
         """Append an unguessable tag to ``Page.next`` for use in the API and the console.
@@ -121,7 +127,10 @@ class Operations:
         rows = self._ledger.read_sync(lambda tx: tx.rows(sql("identity_seen"), (raw,)))
         return hashlib.sha256(raw + bytes(rows[0][0]) + str(rows[0][1]).encode()).hexdigest()[:16] if rows else ""
 
-    def named(self, text: str, tenants: Collection[str] | None = None) -> Sequence[DeliveryView]:
+    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
+    def named(
+        self, text: str, tenants: Collection[str] | None = None, *, actor: str = "library"
+    ) -> Sequence[DeliveryView]:
         """Find deliveries by idempotency key or event ID.
 
         The lookup derives candidate IDs, so it is fast on a ledger of any size. For jobs, it covers at least the first
@@ -129,15 +138,17 @@ class Operations:
 
         Args:
             text: A job's key, the ID that an event was published with, or an ``evt_`` ID.
-            tenants: Tenants to search. None searches all tenants.
+            tenants: Tenants to search. None searches all of the actor's tenants.
+            actor: User whose permissions apply.
         """
         keys = [text, *look_alikes(text)]
+        covered = tenants_of(actor) if tenants is None else [lookup.owner(actor, tenant) for tenant in tenants]
 
         def query(tx: Tx) -> list[DeliveryView]:
             handlers = sorted({row[0] for row in tx.rows(sql("why_handlers"), (_HANDLERS, PAGE))})[:_HANDLERS]
-            whose = tenants
+            whose = covered
             if whose is None:
-                whose = [row[0] for row in tx.rows(sql("gate_names"), (int(GateKind.TENANT),))]
+                whose = gate_names.tenants(tx)
             own = [(tenant, key) for tenant in whose for key in keys]
             events = [event_id(*one) for one in own]
             if text.lower().startswith("evt_"):
@@ -147,23 +158,27 @@ class Operations:
             found = [row[0] for one in known for row in tx.rows(sql("event_whole"), (bytes(one), PAGE))]
             found += [row[0] for row in tx.rows(sql("identities_among"), (b"".join(jobs),))]
             there = [seq for seq in found[:PAGE] if tx.rows(sql("stands"), (seq,))]
-            return [view for view in (timelines.show(tx, seq) for seq in there) if view.tenant in whose]
+            views = (timelines.show(tx, seq) for seq in there)
+            return [view for view in views if view.tenant in whose and sees(actor, view.tenant, view.event_type)]
 
         return self._ledger.read_sync(query)
 
-    def policy(self, delivery_id: str) -> Policy:
+    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
+    def policy(self, delivery_id: str, *, actor: str = "library") -> Policy:
         """Return the retry policy with which a delivery was enqueued or replayed."""
 
         def query(tx: Tx) -> Policy:
-            view = timelines.show(tx, timelines.find(tx, delivery_id))
+            view = timelines.show(tx, lookup.delivery(tx, actor, delivery_id))
             return policy_of(tx, int(view.policy_version))
 
         return self._ledger.read_sync(query)
 
-    def attempts(self, delivery_id: str) -> Sequence[AttemptView]:
+    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE, get("/deliveries/{delivery}/attempts", "list_attempts"))
+    def attempts(self, delivery_id: str, *, actor: str = "library") -> Sequence[AttemptView]:
         """Return all attempts of a delivery, oldest first."""
-        return self._ledger.read_sync(lambda tx: timelines.attempts(tx, timelines.find(tx, delivery_id)))
+        return self._ledger.read_sync(lambda tx: timelines.attempts(tx, lookup.delivery(tx, actor, delivery_id)))
 
+    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE, get("/deliveries/{delivery}/timeline", "show_timeline"))
     def timeline(self, delivery_id: str, *, actor: str = "library") -> Sequence[TimelineEntry]:
         """Return a delivery's full history, oldest first.
 
@@ -173,7 +188,7 @@ class Operations:
         """
         counted = sees_all(actor)
         return self._ledger.read_sync(
-            lambda tx: timelines.timeline(tx, timelines.find(tx, delivery_id), counted=counted)
+            lambda tx: timelines.timeline(tx, lookup.delivery(tx, actor, delivery_id), counted=counted)
         )
 
     def flagged(self, delivery_ids: Iterable[str]) -> list[str]:
@@ -187,6 +202,7 @@ class Operations:
 
         return self._ledger.read_sync(query)
 
+    @operation(Role.OPERATOR, "view payloads", BY_EVENT_TYPE)
     def payload(self, delivery_id: str, *, actor: str | None = None) -> tuple[str, bytes]:
         """Return a delivery's payload as (content type, bytes).
 
@@ -200,7 +216,7 @@ class Operations:
             Forbidden: The actor lacks the operator role.
         """
         if actor is not None:
-            self._audit_view(delivery_id, actor, "view payloads", "delivery.payload_viewed")
+            self._audit_view(delivery_id, actor, "delivery.payload_viewed")
 
         def query(tx: Tx) -> tuple[str, bytes]:
             seq = timelines.find(tx, delivery_id)
@@ -210,35 +226,45 @@ class Operations:
 
         return self._ledger.read_sync(query)
 
+    @operation(Role.OPERATOR, "view results", BY_EVENT_TYPE, get("/deliveries/{delivery}/result", "show_result"))
     def result(self, delivery_id: str, *, actor: str | None = None) -> JobResult:
-        """Return a job's state and stored return value, without waiting. See :meth:`payload` for ``actor``."""
+        """Return a job's state and stored return value. Each read by an ``actor`` is recorded in the audit log."""
         if actor is not None:
-            self._audit_view(delivery_id, actor, "view results", "delivery.result_viewed")
+            self._audit_view(delivery_id, actor, "delivery.result_viewed")
         return self._ledger.read_sync(lambda tx: read_result(tx, delivery_id))
 
-    def _audit_view(self, delivery_id: str, actor: str, purpose: str, action: str) -> None:
+    def _audit_view(self, delivery_id: str, actor: str, action: str) -> None:
         """Check that the actor may read a delivery's data, and record the read."""
         check_label(actor, "actor")
         view = self.show(delivery_id, actor=actor)
-        permit(actor, Role.OPERATOR, purpose, view.tenant, event_type=view.event_type)
         self._ledger.transact_sync(lambda tx, now: append_audit(tx, now, actor, action, view.id, None, None, None))
 
-    def has_result(self, delivery_id: str) -> bool:
+    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
+    def has_result(self, delivery_id: str, *, actor: str = "library") -> bool:
         """Return whether a job stored a return value, or the reason for omitting one."""
         return bool(
-            self._ledger.read_sync(lambda tx: tx.rows(sql("result_exists"), (timelines.find(tx, delivery_id),)))
+            self._ledger.read_sync(lambda tx: tx.rows(sql("result_exists"), (lookup.delivery(tx, actor, delivery_id),)))
         )
 
-    def progress(self, delivery_id: str) -> JobProgress | None:
+    @operation(
+        Role.VIEWER,
+        "view deliveries",
+        BY_EVENT_TYPE,
+        get("/deliveries/{delivery}/progress", "show_progress", wrapper="LatestProgress.progress"),
+    )
+    def progress(self, delivery_id: str, *, actor: str = "library") -> JobProgress | None:
         """Return the progress of a job's latest attempt, or None if that attempt has reported none."""
-        rows = self._ledger.read_sync(lambda tx: tx.rows(sql("progress_find"), (timelines.find(tx, delivery_id),)))
+        rows = self._ledger.read_sync(
+            lambda tx: tx.rows(sql("progress_find"), (lookup.delivery(tx, actor, delivery_id),))
+        )
         return JobProgress(*rows[0]) if rows else None
 
-    def payload_size(self, delivery_id: str) -> int | None:
+    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
+    def payload_size(self, delivery_id: str, *, actor: str = "library") -> int | None:
         """Return the size of a delivery's payload in bytes, or None if it has been deleted."""
 
         def query(tx: Tx) -> int | None:
-            rows = tx.rows(sql("payload_size"), (timelines.find(tx, delivery_id),))
+            rows = tx.rows(sql("payload_size"), (lookup.delivery(tx, actor, delivery_id),))
             return rows[0][0] if rows else None
 
         return self._ledger.read_sync(query)
@@ -265,6 +291,12 @@ class Operations:
         rows = self._ledger.read_sync(lambda tx: tx.rows(sql("event_payload"), (event_id(tenant, key),)))
         return (rows[0][0], bytes(rows[0][1])) if rows else None
 
+    @operation(
+        Role.OPERATOR,
+        "cancel deliveries",
+        BY_EVENT_TYPE,
+        post("/deliveries/{delivery}/cancel", "cancel_delivery", wrapper="Cancelled.cancelled"),
+    )
     def cancel(self, delivery_id: str, *, reason: str, actor: str = "library") -> bool:
         """Cancel a delivery.
 
@@ -284,21 +316,15 @@ class Operations:
         """
         check_reason(reason)
         check_label(actor, "actor")
-        raw = from_text("dlv", delivery_id)
-        target = to_text("dlv", raw)
+        target = to_text("dlv", from_text("dlv", delivery_id))
 
-        def operation(tx: Tx, now: int) -> bool:
-            found = tx.rows(sql("identity_find"), (raw,))
-            if not found:
-                raise NotFound(f"no delivery {delivery_id}", param="id", hint="see: redrive delivery list")
-            seq = found[0][0]
+        def write(tx: Tx, now: int) -> bool:
+            seq = lookup.delivery(tx, actor, delivery_id)
             standing = tx.rows(sql("standing"), (seq,))
             if not standing:
                 raise NotFound(
                     f"delivery {delivery_id} is no longer on the ledger", param="id", hint=timelines.TOMBSTONE
                 )
-            view = timelines.show(tx, seq)
-            permit(actor, Role.OPERATOR, "cancel deliveries", view.tenant, event_type=view.event_type)
             disposition, generation, fence = standing[0]
             if tx.run(sql("cancel_waiting"), (seq,)):
                 entry = (seq, now, "cancelled", generation, fence, None, actor, reason)
@@ -318,7 +344,7 @@ class Operations:
                 hint="only a waiting or running delivery can be cancelled; nothing was changed",
             )
 
-        return self._ledger.transact_sync(operation, "operator")
+        return self._ledger.transact_sync(write, "operator")
 
     @property
     def pausing(self) -> Pausing:
@@ -334,8 +360,9 @@ class Operations:
 
         return Naming(self._ledger)
 
+    @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE)
     def dead(
-        self, filters: DeadFilter | None = None, *, after: str | None = None, limit: int = PAGE
+        self, filters: DeadFilter | None = None, *, after: str | None = None, limit: int = PAGE, actor: str = "library"
     ) -> Page[DeadLetterView]:
         """Return a page of dead letters, newest first.
 
@@ -343,71 +370,84 @@ class Operations:
             filters: Conditions to match. None matches all open dead letters.
             after: ``Page.next`` of the previous page.
             limit: Page size, from 1 to 1,000.
+            actor: User whose permissions apply.
         """
         from redrive.ledger.queries import search
-        from redrive.ledger.queries.filters import DeadFilter
 
-        chosen, begins = filters or DeadFilter(), old_cursors.read(old_cursors.DEAD_LETTERS, after)
-        return self._ledger.read_sync(lambda tx: search.search_dead(tx, chosen, begins, _bounded(limit)))
+        def query(tx: Tx) -> Page[DeadLetterView]:
+            start = old_cursors.read(old_cursors.DEAD_LETTERS, lookup.cursor(tx, actor, after))
+            return search.search_dead(
+                tx, lookup.search_filters(tx, actor, filters or DeadFilter()), start, _bounded(limit)
+            )
 
-    def dead_counts(self, filters: DeadFilter | None = None) -> Sequence[DeadCount]:
+        return self._ledger.read_sync(query)
+
+    @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE)
+    def dead_counts(self, filters: DeadFilter | None = None, *, actor: str = "library") -> Sequence[DeadCount]:
         """Count the dead letters that :meth:`dead` would list, grouped by destination, cause and category."""
         from redrive.ledger.queries import search
-        from redrive.ledger.queries.filters import DeadFilter
 
-        chosen = filters or DeadFilter()
-        return self._ledger.read_sync(lambda tx: search.count_dead(tx, chosen))
+        return self._ledger.read_sync(
+            lambda tx: search.count_dead(tx, lookup.search_filters(tx, actor, filters or DeadFilter()))
+        )
 
-    def dead_errors(self, filters: DeadFilter | None = None) -> Sequence[ErrorGroup]:
+    @operation(Role.VIEWER, "view dead letters", BY_EVENT_TYPE)
+    def dead_errors(self, filters: DeadFilter | None = None, *, actor: str = "library") -> Sequence[ErrorGroup]:
         """Group the dead letters that :meth:`dead` would list by handler, exception class and location."""
         from redrive.ledger.queries.error_groups import error_groups
-        from redrive.ledger.queries.filters import DeadFilter
 
-        chosen = filters or DeadFilter()
-        return self._ledger.read_sync(lambda tx: error_groups(tx, chosen))
+        return self._ledger.read_sync(
+            lambda tx: error_groups(tx, lookup.search_filters(tx, actor, filters or DeadFilter()))
+        )
 
-    def destination_names(self) -> dict[str, str]:
+    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
+    def destination_names(self, *, actor: str = "library") -> dict[str, str]:
         """Map destination IDs to names."""
-        rows = self._ledger.read_sync(lambda tx: registry.listed(tx, None))
-        return {row.destination_id: row.name for row in rows}
+        return {destination_id: name for destination_id, (_, name) in self.naming.destinations(actor).items()}
 
-    def status(self) -> StatusView:
+    @operation(Role.VIEWER, "view the ledger's status", endpoint=get("/status", "show_status"))
+    def status(self, *, actor: str = "library") -> StatusView:
         """Return a summary of the ledger: delivery counts, due work and anything that blocks it."""
         from redrive.ledger.stats.status import status
 
         now = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: status(tx, now))
 
-    def due(self) -> DueView:
+    @operation(Role.VIEWER, "view the ledger's status", endpoint=get("/status/due", "show_due"))
+    def due(self, *, actor: str = "library") -> DueView:
         """Return the amount of due work and the next due time. Cheap enough for an autoscaler to poll."""
-        from redrive.ledger.stats import fleet
-
         now = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: fleet.due(tx, now))
 
-    def workers(self) -> Sequence[ListedWorker]:
+    @operation(
+        Role.VIEWER,
+        "view workers",
+        endpoint=get(
+            "/workers", "list_workers", page_key=lambda worker: f"{_LATEST - worker.started_at} {worker.name}"
+        ),
+    )
+    def workers(self, *, actor: str = "library") -> Sequence[ListedWorker]:
         """List workers that have not shut down, newest first. Those without a recent heartbeat are marked silent."""
-        from redrive.ledger.stats import fleet
-
         now = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: fleet.workers(tx, now))
 
-    def envelopes(self) -> Envelopes:
+    @operation(Role.VIEWER, "view payload versions", endpoint=get("/envelopes", "list_envelopes"))
+    def envelopes(self, *, actor: str = "library") -> Envelopes:
         """Count unfinished deliveries by handler, payload version and policy version, with their worker support.
 
         An old decoder can be removed once no unfinished delivery, and no dead letter that you plan to replay, needs it.
         """
-        from redrive.ledger.stats import fleet
-
         now = self._ledger.estimate()
         return self._ledger.read_sync(lambda tx: fleet.envelopes(tx, now))
 
-    def retention(self) -> RetentionView:
+    @operation(Role.VIEWER, "view ledger retention")
+    def retention(self, *, actor: str = "library") -> RetentionView:
         """Return the progress of ledger retention."""
         from redrive.ledger.tables.retention import view
 
         return self._ledger.read_sync(view)
 
+    @operation(Role.ADMIN, "purge the ledger")
     def purge(
         self,
         rules: RetentionRules,
@@ -430,12 +470,14 @@ class Operations:
 
         return purge(self._ledger, rules, actor=actor, limit=limit, dry_run=dry_run, reason=reason)
 
-    def verify(self, progress: Callable[[int, int], None] | None = None) -> Report:
+    @operation(Role.VIEWER, "verify the ledger")
+    def verify(self, progress: Callable[[int, int], None] | None = None, *, actor: str = "library") -> Report:
         """Recompute every delivery's state from its history and report mismatches. Safe while workers run."""
         from redrive.ledger.integrity.verify import verify
 
         return verify(self._ledger, progress)
 
+    @operation(Role.ADMIN, "repair the clock")
     def repair_clock(self, *, actor: str, reason: str | None = None) -> ClockRepair:
         """Reset ledger time to this host's clock after an incorrect clock moved it into the future.
 

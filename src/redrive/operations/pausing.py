@@ -7,13 +7,15 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from redrive.domain.actor import Actor, Role, permit, tenants_of
+from redrive.access import lookup
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
+from redrive.domain.actor import Role, event_types_of, sees_all
 from redrive.domain.delivery import Disposition, Hold
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import has_registered_destinations
 from redrive.domain.identity import from_text, to_text
 from redrive.domain.values import check_label, check_reason
-from redrive.errors import Conflict
+from redrive.errors import Conflict, Forbidden, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.close import StateRow, note, state_of
 from redrive.ledger.limits import pauses
@@ -39,6 +41,7 @@ class Pausing:
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
 
+    @operation(Role.OPERATOR, "pause work", BY_TENANT)
     def pause(
         self,
         gate: Gate,
@@ -67,14 +70,15 @@ class Pausing:
         check_reason(reason)
         check_label(actor, "actor")
 
-        def operation(tx: Tx, now: int) -> PauseView:
-            _permit(tx, actor, gate, "pause work")
+        def write(tx: Tx, now: int) -> PauseView:
+            scope = lookup.gate(tx, actor, gate)
             return pauses.place(
-                tx, now, gate, actor=actor, reason=reason, for_us=for_us, stop_age=stop_age, replace=replace
+                tx, now, scope, actor=actor, reason=reason, for_us=for_us, stop_age=stop_age, replace=replace
             )
 
-        return self._ledger.transact_sync(operation, "operator")
+        return self._ledger.transact_sync(write, "operator")
 
+    @operation(Role.OPERATOR, "resume work", BY_TENANT)
     def resume(
         self, gate: Gate, *, reason: str, actor: str = "library", progress: Callable[[int], None] | None = None
     ) -> PauseView:
@@ -95,11 +99,10 @@ class Pausing:
         check_reason(reason)
         check_label(actor, "actor")
 
-        def operation(tx: Tx, now: int) -> PauseView:
-            _permit(tx, actor, gate, "resume work")
-            return pauses.resume(tx, now, gate, actor=actor, reason=reason)
+        def write(tx: Tx, now: int) -> PauseView:
+            return pauses.resume(tx, now, lookup.gate(tx, actor, gate), actor=actor, reason=reason)
 
-        ended = self._ledger.transact_sync(operation, "operator")
+        ended = self._ledger.transact_sync(write, "operator")
         chunks = 0
         while ended.age == "stop":
             given = self._ledger.transact_sync(lambda tx, now: pauses.give_back(tx, now, ended.number), "reap")
@@ -110,6 +113,7 @@ class Pausing:
                 break
         return ended
 
+    @operation(Role.VIEWER, "view deliveries", BY_EVENT_TYPE)
     def in_doubt(self, gate: Gate, *, actor: str = "library", paused: bool = False) -> Count | None:
         """Count a scope's waiting deliveries that may already have taken effect and will be retried.
 
@@ -123,25 +127,32 @@ class Pausing:
         Returns:
             The count, or None if it is unknown or the actor may not access the whole scope.
         """
+        if event_types_of(actor) is not None:
+            return None
 
         def query(tx: Tx) -> Count | None:
-            if isinstance(actor, Actor) and not actor.sees_all:
-                whose = gate.name if gate.kind is GateKind.TENANT else None
-                if gate.kind is GateKind.DESTINATION and (found := registry.find(tx, gate.name)) is not None:
-                    whose = found.tenant
-                if whose is None or actor.event_types is not None or not actor.may_touch(whose):
-                    return None
+            try:
+                scope = lookup.gate(tx, actor, gate)
+            except (Forbidden, NotFound):
+                return None
             if paused:
-                pauses.find(tx, self._ledger.estimate(), gate)
-            return doubts.behind(tx, gate)
+                pauses.find(tx, self._ledger.estimate(), scope)
+            return doubts.behind(tx, scope)
 
         return self._ledger.read_sync(query)
 
-    def board(self) -> Board:
-        """Return the active pauses."""
-        now = self._ledger.estimate()
-        return self._ledger.read_sync(lambda tx: pauses.board(tx, now))
+    @operation(Role.VIEWER, "view pauses", BY_EVENT_TYPE)
+    def board(self, *, tenant: str | None = None, actor: str = "library") -> Board:
+        """Return the active pauses.
 
+        Args:
+            tenant: Return only the pauses of everything, of this tenant and of its webhook destinations.
+            actor: User whose permissions apply.
+        """
+        now = self._ledger.estimate()
+        return self._ledger.read_sync(lambda tx: _in_scope(tx, pauses.board(tx, now), actor, tenant))
+
+    @operation(Role.OPERATOR, "hold deliveries", BY_EVENT_TYPE)
     def hold(self, delivery_id: str, *, reason: str, actor: str = "library", wait_s: float = 0.0) -> None:
         """Hold a waiting delivery until :meth:`release` is called. Time on hold counts toward ``max_age``.
 
@@ -159,9 +170,8 @@ class Pausing:
         check_label(actor, "actor")
         target = to_text("dlv", from_text("dlv", delivery_id))
 
-        def operation(tx: Tx, now: int) -> bool:
-            seq, row = _locked(tx, delivery_id)
-            _permit_one(tx, actor, seq, "hold deliveries")
+        def write(tx: Tx, now: int) -> bool:
+            seq, row = _locked(tx, actor, delivery_id)
             if row.disposition == Disposition.LEASED:
                 return False
             if row.disposition != Disposition.WAITING:
@@ -174,7 +184,7 @@ class Pausing:
             return True
 
         until = time.monotonic() + wait_s
-        while not self._ledger.transact_sync(operation, "operator"):
+        while not self._ledger.transact_sync(write, "operator"):
             if time.monotonic() >= until:
                 raise Conflict(
                     f"delivery {delivery_id} is being attempted",
@@ -183,6 +193,7 @@ class Pausing:
                 )
             time.sleep(_POLL_S)
 
+    @operation(Role.OPERATOR, "release deliveries", BY_EVENT_TYPE)
     def release(self, delivery_id: str, *, reason: str, actor: str = "library") -> bool:
         """Remove an operator's hold from a delivery.
 
@@ -202,9 +213,8 @@ class Pausing:
         check_label(actor, "actor")
         target = to_text("dlv", from_text("dlv", delivery_id))
 
-        def operation(tx: Tx, now: int) -> tuple[int, StateRow, bool]:
-            seq, row = _locked(tx, delivery_id)
-            _permit_one(tx, actor, seq, "release deliveries")
+        def write(tx: Tx, now: int) -> tuple[int, StateRow, bool]:
+            seq, row = _locked(tx, actor, delivery_id)
             if row.disposition > Disposition.LEASED:
                 raise _ended(delivery_id, row)
             if row.hold == Hold.DESTINATION_DISABLED:
@@ -226,7 +236,7 @@ class Pausing:
             append_audit(tx, now, actor, "delivery.released", target, reason, "held", after)
             return seq, row, disabled
 
-        seq, row, disabled = self._ledger.transact_sync(operation, "operator")
+        seq, row, disabled = self._ledger.transact_sync(write, "operator")
         if not disabled:
             return True
 
@@ -242,22 +252,28 @@ class Pausing:
         return self._ledger.transact_sync(enabled, "operator")
 
 
-def _permit(tx: Tx, actor: str, gate: Gate, doing: str) -> None:
-    """Authorize an action on a scope. A scope that spans tenants requires access to all tenants."""
-    tenant = gate.name if gate.kind is GateKind.TENANT else None
-    if tenants_of(actor) is not None and gate.kind is GateKind.DESTINATION:
-        found = registry.find(tx, gate.name)
-        tenant = None if found is None else found.tenant
-    permit(actor, Role.OPERATOR, doing, tenant)
+def _in_scope(tx: Tx, board: Board, actor: str, tenant: str | None) -> Board:
+    """Remove the pauses that belong to other tenants. Only unrestricted actors see those of shared scopes."""
+    covered = lookup.tenants(actor, tenant)
+    if not board.pauses or (covered is None and sees_all(actor)):
+        return board
+    owners = {row.destination_id: row.tenant for row in lookup.visible_destinations(tx, actor, tenant)}
+    tenants = set(owners.values()) if covered is None else covered
+    shows_shared = tenant is None and sees_all(actor)
+
+    def is_visible(gate: Gate) -> bool:
+        if gate.kind is GateKind.TENANT:
+            return gate.name in tenants
+        if gate.kind is GateKind.DESTINATION and registry.find(tx, gate.name) is not None:
+            return gate.name in owners
+        return gate.kind is GateKind.ALL or shows_shared
+
+    credentials = {key: scope for key, scope in board.credentials.items() if shows_shared and key in owners}
+    return Board(tuple(pause for pause in board.pauses if is_visible(pauses.gate_of(pause))), credentials)
 
 
-def _permit_one(tx: Tx, actor: str, seq: int, doing: str) -> None:
-    view = timelines.show(tx, seq)
-    permit(actor, Role.OPERATOR, doing, view.tenant, event_type=view.event_type)
-
-
-def _locked(tx: Tx, delivery_id: str) -> tuple[int, StateRow]:
-    seq = timelines.find(tx, delivery_id)
+def _locked(tx: Tx, actor: str, delivery_id: str) -> tuple[int, StateRow]:
+    seq = lookup.delivery(tx, actor, delivery_id)
     row = state_of(tx, seq)
     if row is None:
         timelines.show(tx, seq)  # raises NotFound

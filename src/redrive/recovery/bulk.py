@@ -9,7 +9,9 @@ from dataclasses import dataclass, field
 from functools import cache, partial
 from typing import Final
 
-from redrive.domain.actor import Role, permit, role_of, sees_all
+from redrive.access import lookup
+from redrive.access.declaration import BY_EVENT_TYPE, operation
+from redrive.domain.actor import Role, role_of, sees_all
 from redrive.domain.delivery import Disposition
 from redrive.domain.effect import Ambiguity, Verdict
 from redrive.domain.gates import Breaker, Gate, GateKind, Rate
@@ -44,12 +46,14 @@ class Bulk:
         self._ledger = ledger
         self._rules = rules or RecoveryRules()
 
+    @operation(Role.OPERATOR, "retry deliveries", BY_EVENT_TYPE)
     def preview_retry(
         self, deliveries: Deliveries, *, rate: Rate | str | None = None, actor: str = "library"
     ) -> BulkReport:
         """Report the effect of :meth:`retry` with the same arguments, without changing anything."""
         return _Run(self._ledger, deliveries, actor, rate=self._rate(rate, actor)).report()
 
+    @operation(Role.OPERATOR, "retry deliveries", BY_EVENT_TYPE)
     def retry(
         self,
         deliveries: Deliveries,
@@ -78,10 +82,12 @@ class Bulk:
         check_reason(reason)
         return _Run(self._ledger, deliveries, actor, rate=self._rate(rate, actor), reason=reason).report(seen)
 
+    @operation(Role.OPERATOR, "cancel deliveries", BY_EVENT_TYPE)
     def preview_cancel(self, deliveries: Deliveries, *, actor: str = "library") -> BulkReport:
         """Report the effect of :meth:`cancel` with the same arguments, without changing anything."""
         return _Run(self._ledger, deliveries, actor).report()
 
+    @operation(Role.OPERATOR, "cancel deliveries", BY_EVENT_TYPE)
     def cancel(
         self, deliveries: Deliveries, *, reason: str, actor: str = "library", seen: BulkReport | None = None
     ) -> BulkReport:
@@ -134,8 +140,9 @@ class _Run:
         self, ledger: Ledger, deliveries: Deliveries, actor: str, *, rate: Rate | None = None, reason: str | None = None
     ) -> None:
         check_label(actor, "actor")
-        permit(actor, Role.OPERATOR, "retry deliveries" if rate else "cancel deliveries")
         self._ledger, self._deliveries = ledger, validate(deliveries)
+        if isinstance(filters := self._deliveries, DeliveryFilter):
+            self._deliveries = ledger.read_sync(lambda tx: lookup.narrow(tx, actor, filters))
         self._actor, self._rate, self._reason = actor, rate, reason
         self._next_slot_ns = 0
 
@@ -143,7 +150,7 @@ class _Run:
         """Process every batch and return the totals."""
         as_of = seen.selected_at if seen else self._ledger.read_sync(lambda tx: ledger_now(tx, self._ledger.estimate()))
         destinations, skipped, breakers, sample = Counter[str](), Counter[str](), set[str](), list[str]()
-        running = last_attempt = 0
+        tenants, running, last_attempt = Counter[str](), 0, 0
         # Reading every attempt is slow, and only informs the decision to retry.
         counts_effects, effects = self._reason is None or self._rate is None, Counter[str]()
         last_due_at = None
@@ -160,6 +167,7 @@ class _Run:
                 effects += self._ledger.read_sync(partial(_count_effects, rows=batch.changed))
             for row in batch.changed:
                 destinations[row.destination] += 1
+                tenants[row.tenant] += 1
                 running += row.disposition == Disposition.LEASED
                 last_attempt += row.attempts_left == 1 and row.seq in batch.due_times
         if not destinations and not skipped:
@@ -179,6 +187,7 @@ class _Run:
             rate=str(self._rate) if self._rate else None,
             last_due_at=last_due_at,
             breakers=tuple(sorted(breakers)),
+            tenants=dict(tenants.most_common()),
         )
 
     def _batches(self, as_of: int) -> Iterator[_Batch]:
@@ -296,11 +305,11 @@ def _scope_lookup(tx: Tx, now: int) -> Callable[[str, str, str], list[gates.Gate
     }
 
     @cache
-    def lookup(handler: str, destination: str, tenant: str) -> list[gates.GateView]:
+    def scopes(handler: str, destination: str, tenant: str) -> list[gates.GateView]:
         names = gates.names(tx, handler, destination, tenant) if stopped else []
         return [stopped[name] for name in names if name in stopped]
 
-    return lookup
+    return scopes
 
 
 def _obstacle(row: Candidate, scopes: Sequence[gates.GateView], now: int) -> str | None:

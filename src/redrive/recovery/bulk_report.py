@@ -53,6 +53,8 @@ class BulkReport(Record):
     """The latest new due time."""
     breakers: tuple[str, ...] = ()
     """Destinations whose open circuit breaker sends its trial delivery immediately."""
+    tenants: Mapping[str, int] = field(default_factory=dict)
+    """``count`` by tenant."""
 
     @property
     def has_effect(self) -> bool:

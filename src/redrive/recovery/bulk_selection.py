@@ -7,12 +7,12 @@ from dataclasses import fields, replace
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from redrive.domain.actor import sees, sees_all, tenants_of
+from redrive.access import lookup
+from redrive.domain.actor import sees
 from redrive.domain.delivery import Disposition
 from redrive.domain.identity import from_text, to_text
-from redrive.errors import Forbidden, InvalidInput
+from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
-from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import CHOOSING, NO_DESTINATION, NOWHERE, DeadFilter, DeliveryFilter, refuse_empty
 from redrive.ledger.statements import sql, steady
 from redrive.ledger.tx import Tx, int_array
@@ -95,13 +95,10 @@ def still_waiting(dead: DeadFilter) -> DeliveryFilter:
 def batches(ledger: Ledger, deliveries: Deliveries, actor: str, as_of: int) -> Iterator[Sequence[int]]:
     """Yield the seqs of a selection, oldest first. A filter matches only deliveries accepted by the time ``as_of``."""
     if not isinstance(deliveries, DeliveryFilter):
-        yield from _split(ledger.read_sync(partial(_resolve, ids=deliveries, actor=actor)))
+        yield from _split(sorted(ledger.read_sync(partial(lookup.deliveries, actor=actor, delivery_ids=deliveries))))
         return
     from redrive.ledger.queries.builder import oldest_seqs
 
-    tenants = tenants_of(actor)
-    if tenants is not None and deliveries.tenant not in (None, *tenants):
-        raise Forbidden(f"{actor} may only access these tenants: {', '.join(sorted(tenants))}", param="tenant")
     until = deliveries.accepted_until
     filters = replace(
         deliveries,
@@ -115,20 +112,6 @@ def batches(ledger: Ledger, deliveries: Deliveries, actor: str, as_of: int) -> I
         if len(seqs) < _SEARCH_SIZE:
             return
         after = seqs[-1]
-
-
-def _resolve(tx: Tx, ids: Sequence[str], actor: str) -> list[int]:
-    """Look up every ID before anything changes. An inaccessible ID raises the same error as an unknown one."""
-    from redrive.ledger.queries import search
-
-    if sees_all(actor):
-        return sorted(search.seqs(tx, ids))
-    seqs = [row[0] for one in ids for row in tx.rows(sql("identity_find"), (from_text("dlv", one),))]
-    visible = {row.id for batch in _split(seqs) for row in load(tx, batch, actor)}
-    for one in ids:
-        if one not in visible:
-            raise timeline.missing(one)
-    return sorted(seqs)
 
 
 def _split(seqs: Sequence[int]) -> Iterator[Sequence[int]]:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Final
 
-from redrive.domain.actor import Role, permit, permit_work
+from redrive.access.declaration import BY_EVENT_TYPE, operation
+from redrive.domain.actor import Role, permit_work
 from redrive.domain.delivery import DeadLetterState, Decided, Enqueued
 from redrive.domain.effect import Verdict
 from redrive.domain.identity import to_text
@@ -27,7 +28,7 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.policies import policy_of
 from redrive.ledger.tables.redrives import lock_letters
 from redrive.ledger.tx import Tx
-from redrive.recovery.preview import Selection, check_names, check_tenant, chosen, digest_of, not_dead
+from redrive.recovery.preview import Selection, check_names, chosen, digest_of, in_scope, not_dead
 
 DISCARDED: Final = "discarded"
 CORRECTED: Final = "corrected"
@@ -52,6 +53,8 @@ class Seen:
     """Whether ``count`` exceeds the ``approve_discard_over`` rule."""
     approver: str | None = None
     """The user whose approval of exactly these dead letters is still valid."""
+    tenants: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """``count`` by tenant."""
 
 
 class Letters:
@@ -65,6 +68,7 @@ class Letters:
         self._ledger = ledger
         self._work_of = work_of
 
+    @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
     def look(self, selection: Selection, *, actor: str = "library") -> Seen:
         """Preview a discard without changing anything.
 
@@ -85,6 +89,7 @@ class Letters:
         entries = tx.rows(sql("audit_newest"), (seen.digest, _APPROVED, since))
         return replace(seen, needs_approval=True, approver=json.loads(entries[0][1])["approver"] if entries else None)
 
+    @operation(Role.APPROVER, "approve a discard", BY_EVENT_TYPE)
     def approve_discard(self, selection: Selection, *, reason: str, actor: str, seen: Seen | None = None) -> Seen:
         """Allow a different user to discard exactly these dead letters, for as long as a replay plan is valid.
 
@@ -98,7 +103,6 @@ class Letters:
             Conflict: The selection has changed since ``seen``.
         """
         check_reason(reason)
-        permit(actor, Role.APPROVER, "approve a discard")
         found = self.look(selection, actor=actor)
         if seen is not None and seen.digest != found.digest:
             raise Conflict("the selection has changed since the preview", param="digest", hint="review it again")
@@ -118,6 +122,7 @@ class Letters:
                 "if new dead letters keep arriving, both of you must pass the same --until timestamp",
             )
 
+    @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
     def discard(
         self,
         selection: Selection,
@@ -165,6 +170,7 @@ class Letters:
         parts = (found[first : first + _BATCH_SIZE] for first in range(0, len(found), _BATCH_SIZE))
         return sum(self._ledger.transact_sync(partial(close, part=part), "operator") for part in parts)
 
+    @operation(Role.OPERATOR, "close dead letters", BY_EVENT_TYPE)
     def correct(
         self, delivery_id: str, payload: Any, *, reason: str, actor: str = "library", doubts_settled: bool = False
     ) -> str:
@@ -191,7 +197,7 @@ class Letters:
         check_label(actor, "actor")
         selection = Selection(deliveries=(delivery_id,))
 
-        def operation(tx: Tx, now: int) -> str:
+        def write(tx: Tx, now: int) -> str:
             (number,) = _preview(tx, selection, actor).numbers
             seq = timeline.find(tx, delivery_id)
             if foreign_letters.find(tx, [seq]):
@@ -217,7 +223,7 @@ class Letters:
             append_audit(tx, now, actor, "dead.corrected", view.id, reason, None, json.dumps({"delivery": made}))
             return made
 
-        return self._ledger.transact_sync(operation, "enqueue")
+        return self._ledger.transact_sync(write, "enqueue")
 
     def _enqueue_correction(self, tx: Tx, now: int, view: DeliveryView, payload: Any) -> str:
         order = self._work_of(view, payload, policy_of(tx, int(view.policy_version)))
@@ -236,12 +242,12 @@ class Letters:
 
 
 def _preview(tx: Tx, selection: Selection, actor: str) -> Seen:
-    permit(actor, Role.OPERATOR, "close dead letters")
+    selection, tenants = in_scope(tx, selection, actor), Counter[str]()
     found: dict[int, int] = {}
     named: list[tuple[str, int, bool]] = []
-    for page in chosen(tx, selection):
+    for page in chosen(tx, selection, actor):
         for seq, letter in page:
-            check_tenant(actor, letter)
+            tenants[letter.tenant] += 1
             found[seq] = letter.number
             named.append((letter.delivery, letter.generation, letter.ambiguous))
     if selection.deliveries and not found:
@@ -253,7 +259,7 @@ def _preview(tx: Tx, selection: Selection, actor: str) -> Seen:
         )
     if not found:
         check_names(tx, selection, actor)
-    return Seen(len(found), digest_of(named), tuple(found.values()))
+    return Seen(len(found), digest_of(named), tuple(found.values()), tenants=dict(tenants.most_common()))
 
 
 def close_letters(tx: Tx, letters: Sequence[int], entry: tuple[object, ...]) -> int:

@@ -10,7 +10,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from redrive.domain.actor import Role, permit, role_of
+from redrive.access import lookup
+from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
+from redrive.domain.actor import Role, role_of
 from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
@@ -29,8 +31,8 @@ from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import LetterStanding, RedriveView
 from redrive.ledger.tx import Row, Tx
 from redrive.recovery import resend, rules
-from redrive.recovery.access import check_mended, check_person, sees_redrive, visible
-from redrive.recovery.preview import Selection, Survey, check_names, survey
+from redrive.recovery.access import check_mended, check_person
+from redrive.recovery.preview import Selection, Survey, check_names, in_scope, survey
 from redrive.recovery.resend import Resend, ResendSurvey
 
 RATE: Final = Rate(10, 1_000_000)
@@ -103,10 +105,12 @@ class Plans:
         self._ledger = ledger
         self._rules = rules or RecoveryRules()
 
-    def rules(self) -> RecoveryRules:
+    @operation(Role.VIEWER, "view the replay rules")
+    def rules(self, *, actor: str = "library") -> RecoveryRules:
         """Return the effective replay rules. An approval threshold in the ledger overrides the configured one."""
         return self._ledger.read_sync(lambda tx: rules.in_force(tx, self._rules))
 
+    @operation(Role.ADMIN, "change the approval threshold")
     def approve_over(
         self, most: int | None, *, reason: str, actor: str = "library", seen: RecoveryRules | None = None
     ) -> None:
@@ -126,6 +130,7 @@ class Plans:
             "operator",
         )
 
+    @operation(Role.VIEWER, "preview a replay", BY_EVENT_TYPE)
     def look(self, selection: Selection | Resend, *, actor: str = "library", unpaused: bool = False) -> Survey:
         """Preview which dead letters a replay would include and exclude, without changing anything.
 
@@ -145,6 +150,7 @@ class Plans:
             self._ledger.read_sync(lambda tx: check_names(tx, selection, actor))
         return found
 
+    @operation(Role.OPERATOR, "plan a replay", BY_EVENT_TYPE)
     def create(
         self,
         selection: Selection | Resend,
@@ -177,7 +183,10 @@ class Plans:
         if start:
             check_person()
         pacing = pacing or Pacing()
+        selection = self._ledger.read_sync(partial(_in_scope, selection=selection, actor=actor))
         found = seen or self.look(selection, actor=actor)
+        if not lookup.covers(actor, found.tenants, found.event_types) and found.selected:
+            raise InvalidInput("seen must be a preview of the same selection", param="seen")
         self._check(selection, found, pacing, actor)
         if start and not attended:
             check_mended(found.returning, lambda: found.without_change(restart_counts=False))
@@ -227,7 +236,6 @@ class Plans:
                 param="selection",
                 hint=_RESUME_FIRST if LeftOut.PAUSED in found.left_out else "see: redrive dead count",
             )
-        permit(actor, Role.OPERATOR, "plan a replay")
         role = role_of(actor)
         if isinstance(selection, Selection) and selection.generations > MAX_GENERATIONS and role < Role.ADMIN:
             raise Forbidden(
@@ -250,25 +258,30 @@ class Plans:
                 hint="change the destination, deploy the handler, or run redrive destination test first",
             )
 
-    def list(self, *, before: int | None = None, limit: int = 50, actor: str = "library") -> Sequence[RedriveView]:
+    @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
+    def list(
+        self, *, before: int | None = None, after: str | None = None, limit: int = 50, actor: str = "library"
+    ) -> Sequence[RedriveView]:
         """List replays, newest first.
 
         Args:
             before: ``number`` of the last replay on the previous page.
+            after: ID of the last replay on the previous page, instead of ``before``.
             limit: Maximum number of replays to return.
             actor: User whose permissions filter the list.
         """
 
         def query(tx: Tx) -> Sequence[RedriveView]:
             seen: list[RedriveView] = []
-            last = before
+            last = before if after is None else lookup.replay(tx, actor, after).number
             while len(seen) < limit and (page := redrives.listed(tx, None, last, limit)):
                 last = page[-1].number
-                seen += [view for view in page if sees_redrive(actor, view)]
+                seen += [view for view in page if lookup.sees_replay(actor, view)]
             return seen[:limit]
 
         return self._ledger.read_sync(query)
 
+    @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}", "show_redrive"))
     def show(self, redrive_id: str, *, actor: str = "library") -> RedriveView:
         """Return a replay's current state.
 
@@ -279,8 +292,9 @@ class Plans:
         Raises:
             NotFound: The replay does not exist, or the actor may not access it.
         """
-        return self._ledger.read_sync(lambda tx: visible(actor, redrives.found(tx, redrive_id)))
+        return self._ledger.read_sync(lambda tx: lookup.replay(tx, actor, redrive_id))
 
+    @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def items(
         self, redrive_id: str, *, actor: str = "library", after: str | None = None, limit: int = 50
     ) -> tuple[Sequence[Item], str | None]:
@@ -318,6 +332,7 @@ class Plans:
         back = next((back for back, item in enumerate(reversed(items)) if item.delivery is not None), None)
         return items, f"{named}.{int(more) + limit}" if back is None else f"{items[-1 - back].delivery}.{back}"
 
+    @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/changes", "compare_redrive"))
     def diff(self, redrive_id: str, *, actor: str = "library") -> Difference:
         """Compare a plan with the current dead letters. This reads every item in the plan.
 
@@ -325,8 +340,8 @@ class Plans:
             redrive_id: Replay ID.
             actor: User whose permissions apply.
         """
-        if self.show(redrive_id).is_resend:
-            plan, at = self.show(redrive_id, actor=actor), self._ledger.estimate()
+        if (plan := self.show(redrive_id, actor=actor)).is_resend:
+            at = self._ledger.estimate()
             return Difference(*self._ledger.read_sync(lambda tx: resend.changes(tx, at, plan, actor)))
         letters: set[tuple[int, int]] = set()
         gone: Counter[str] = Counter()
@@ -355,6 +370,7 @@ class Plans:
         new = sum((letter, seq) not in letters for letter, seq, _ in now.letters)
         return Difference(dict(gone), now.left_out, new)
 
+    @operation(Role.APPROVER, "approve a replay", BY_EVENT_TYPE, post("/redrives/{redrive}/approve", "approve_redrive"))
     def approve(self, redrive_id: str, *, reason: str, actor: str, digest: str | None = None) -> RedriveView:
         """Approve another user's plan. The approval covers its exact items and rate until the plan expires.
 
@@ -371,10 +387,8 @@ class Plans:
         check_reason(reason)
         check_label(actor, "actor")
 
-        def operation(tx: Tx, now: int) -> RedriveView:
+        def write(tx: Tx, now: int) -> RedriveView:
             view = self._open(tx, now, redrive_id, actor)
-            if role_of(actor) < Role.APPROVER:
-                raise Forbidden("approving a plan requires the approver role", param="actor")
             if is_same_person(actor, view.author):
                 raise Forbidden(f"{actor} created this plan, so a different user must approve it", param="actor")
             if digest is not None and len(digest) < _MIN_DIGEST_LENGTH:
@@ -392,8 +406,9 @@ class Plans:
             append_audit(tx, now, actor, "redrive.approve", view.id, reason, None, bound)
             return redrives.found(tx, redrive_id)
 
-        return self._ledger.transact_sync(operation, "operator")
+        return self._ledger.transact_sync(write, "operator")
 
+    @operation(Role.OPERATOR, "reject a replay", BY_EVENT_TYPE, post("/redrives/{redrive}/reject", "reject_redrive"))
     def reject(self, redrive_id: str, *, reason: str, actor: str) -> RedriveView:
         """Reject a plan. Its dead letters stay open and become available to other plans.
 
@@ -408,18 +423,17 @@ class Plans:
         check_reason(reason)
         check_label(actor, "actor")
 
-        def operation(tx: Tx, now: int) -> RedriveView:
+        def write(tx: Tx, now: int) -> RedriveView:
             view = self._open(tx, now, redrive_id, actor)
-            permit(actor, Role.OPERATOR, "reject a replay")
             tx.run(sql("redrive_decide"), (view.number, State.REJECTED, now, str(actor), reason))
             tx.run(sql("redrive_end"), (view.number, State.REJECTED, now))
             append_audit(tx, now, actor, "redrive.reject", view.id, reason, None, audit_facts(digest=view.digest))
             return redrives.found(tx, redrive_id)
 
-        return self._ledger.transact_sync(operation, "operator")
+        return self._ledger.transact_sync(write, "operator")
 
     def _open(self, tx: Tx, now: int, redrive_id: str, actor: str) -> RedriveView:
-        view = visible(actor, redrives.locked(tx, redrive_id))
+        view = lookup.replay(tx, actor, redrive_id, lock=True)
         if view.standing(now) is not State.PLANNED:
             raise Conflict(
                 f"cannot approve or reject: the plan is {view.standing(now)}",
@@ -427,6 +441,10 @@ class Plans:
                 hint=f"redrive plan show {view.id}",
             )
         return view
+
+
+def _in_scope(tx: Tx, selection: Selection | Resend, actor: str) -> Selection | Resend:
+    return resend.in_scope(selection, actor) if isinstance(selection, Resend) else in_scope(tx, selection, actor)
 
 
 def _freeze(tx: Tx, now: int, *, number: int, letters: Sequence[tuple[int, int, bool]]) -> None:

@@ -8,13 +8,15 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from typing import Any, Final, Self
 
+from redrive.access import lookup
+from redrive.access.lookup import LISTED as LISTED
 from redrive.domain.actor import Actor, sees, sees_all, tenants_of
 from redrive.domain.delivery import DeadLetterState, Disposition
 from redrive.domain.effect import Ambiguity
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import Category
 from redrive.domain.recovery import MAX_GENERATIONS, Facts, LeftOut, left_out
-from redrive.errors import Forbidden, InvalidInput
+from redrive.errors import InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import gate_names as names
 from redrive.ledger.limits import pauses
@@ -34,8 +36,6 @@ MOST: Final = 1_000_000
 """Maximum number of dead letters in a plan."""
 NAMED: Final = 20
 """Maximum number of already applied deliveries that a preview lists by ID, so that an operator can close them."""
-LISTED: Final = 100
-"""Maximum number of tenants, and of event types, that a preview lists."""
 _PAGE: Final = 1000
 _WHY_NOT_DEAD: Final = {
     Disposition.WAITING.label: LeftOut.UNDER_WAY,
@@ -179,28 +179,31 @@ def digest_of(letters: Iterable[tuple[str, int, bool]]) -> str:
 def survey(ledger: Ledger, selection: Selection, actor: str, besides: int = 0, *, unpaused: bool = False) -> Survey:
     """Build the replay preview for a selection.
 
-    ``unpaused`` ignores pauses. ``besides`` is the number of a replay to compare with: its own items stay eligible, and
-    deliveries that the actor may not access are skipped.
+    ``unpaused`` ignores pauses. ``besides`` is the number of a replay to compare with: its own items stay eligible.
 
     Raises:
-        NotFound: A listed delivery never existed.
+        NotFound: A listed delivery never existed, or is outside the actor's scope.
         InvalidInput: More than :data:`MOST` dead letters are eligible.
-        Forbidden: The selection includes deliveries that the actor may not access.
+        Forbidden: The selection names a tenant or event type outside the actor's scope.
     """
     return ledger.read_sync(lambda tx: _PreviewBuilder(ledger, tx, selection, actor, besides, unpaused).survey())
 
 
-def chosen(tx: Tx, selection: Selection) -> Iterator[list[tuple[int, DeadLetterView]]]:
-    """Yield pages of (delivery seq, dead letter) for a selection, newest first.
+def in_scope(tx: Tx, selection: Selection, actor: str) -> Selection:
+    """Confine a selection to the actor's scope. Raises :class:`NotFound` for a listed delivery outside it."""
+    if selection.deliveries and selection.filter.tenant is not None:
+        lookup.deliveries(tx, actor, selection.deliveries, selection.filter.tenant)
+    return replace(selection, filter=lookup.narrow(tx, actor, selection.filter))
 
-    Raises :class:`NotFound` if a listed delivery never existed.
-    """
+
+def chosen(tx: Tx, selection: Selection, actor: str) -> Iterator[list[tuple[int, DeadLetterView]]]:
+    """Yield pages of (delivery seq, dead letter) for a result of :func:`in_scope`, newest first."""
     from redrive.ledger.queries import search
 
     after: str | None = None
     while True:
         page, after = search.numbered_dead(tx, selection.filter, after, _PAGE)
-        if page:
+        if page := [(seq, letter) for seq, letter in page if sees(actor, letter.tenant, letter.event_type)]:
             yield page
         if after is None:
             return
@@ -232,26 +235,14 @@ def check_names(tx: Tx, selection: Selection, actor: str) -> None:
         raise wrong
 
 
-def check_tenant(actor: str, letter: DeadLetterView | DeliveryView) -> None:
-    """Raise :class:`Forbidden` if the actor may not access the delivery's tenant or event type."""
-    if isinstance(actor, Actor) and not actor.may_touch(letter.tenant):
-        raise Forbidden(
-            "the selection includes deliveries of other tenants",
-            param="tenant",
-            hint="filter by a tenant that you can access",
-        )
-    if not sees(actor, letter.tenant, letter.event_type):
-        raise Forbidden("the selection includes event types that you cannot access", param="event_type")
-
-
 class _PreviewBuilder:
     """Builds a :class:`Survey` in one pass over the selected dead letters."""
 
     def __init__(self, ledger: Ledger, tx: Tx, selection: Selection, actor: str, besides: int, unpaused: bool) -> None:
-        self.tx, self.selection, self.actor, self.besides = tx, selection, actor, besides
+        self.tx, self.selection, self.actor, self.besides = tx, in_scope(tx, selection, actor), actor, besides
         self.now = ledger.estimate()
         self.destinations = {row.destination_id: row for row in registry.listed(tx, None)}
-        self.names = names.labels(tx, tenants_of(actor))
+        self.names = names.labels(tx, None if sees_all(actor) else tenants_of(actor))
         self.board = pauses.Board() if unpaused else pauses.board(tx, self.now)
         self.workers = [worker for worker in fleet.workers(tx, self.now) if not worker.silent]
         self.served = {route for worker in self.workers for route in worker.routes}
@@ -285,7 +276,7 @@ class _PreviewBuilder:
         self.last: DeadLetterView | None = None
 
     def survey(self) -> Survey:
-        for page in chosen(self.tx, self.selection):
+        for page in chosen(self.tx, self.selection, self.actor):
             self._add_page(page)
             if len(self.letters) > MOST:
                 raise InvalidInput(
@@ -297,8 +288,6 @@ class _PreviewBuilder:
         return self._result()
 
     def _add_page(self, page: Sequence[tuple[int, DeadLetterView]]) -> None:
-        if self.besides:
-            page = [one for one in page if sees(self.actor, one[1].tenant, one[1].event_type)]
         seqs = [seq for seq, _ in page]
         elsewhere = {row[0] for row in redrives.others(self.tx, self.now, self.besides, seqs)}
         if self.selection.deliveries:
@@ -326,7 +315,6 @@ class _PreviewBuilder:
         for why, view in not_dead(self.tx, self.selection, self.seqs):
             self.why[why] += 1
             if view is not None:
-                check_tenant(self.actor, view)
                 self.tenants.setdefault(view.tenant)
                 self.event_types.setdefault(view.event_type or "")
                 group = view.destination, view.last_category or view.disposition
@@ -362,7 +350,6 @@ class _PreviewBuilder:
 
     def _add(self, seq: int, letter: DeadLetterView, returns: int, *, elsewhere: bool) -> None:
         """Count one dead letter as eligible or excluded."""
-        check_tenant(self.actor, letter)
         self.tenants.setdefault(letter.tenant)
         self.event_types.setdefault(letter.event_type or "")
         policy = policy_of(self.tx, int(letter.policy_version))

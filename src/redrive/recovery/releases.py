@@ -14,7 +14,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from redrive.domain.actor import Role, permit, tenants_of
+from redrive.access import lookup
+from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
+from redrive.domain.actor import Role, tenants_of
 from redrive.domain.gates import Rate
 from redrive.domain.identity import to_text
 from redrive.domain.release import Progress, State
@@ -30,7 +32,7 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import utc
 from redrive.ledger.tx import Tx
 from redrive.recovery import resend
-from redrive.recovery.access import check_mended, check_person, includes_own, sees_redrive, visible
+from redrive.recovery.access import check_mended, check_person
 from redrive.recovery.evidence import unmended
 from redrive.recovery.obstacles import Obstacle, Scanner, describe
 from redrive.recovery.plans import audit_facts, begin_release
@@ -67,6 +69,7 @@ class Releases:
 
     # Operator actions
 
+    @operation(Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/{redrive}/start", "start_redrive"))
     def start(self, redrive_id: str, *, actor: str = "library", attended: bool = False) -> RedriveView:
         """Start a planned replay.
 
@@ -83,7 +86,7 @@ class Releases:
         check_person()
         self._check_fixed(redrive_id, actor, attended)
 
-        def operation(tx: Tx, now: int) -> RedriveView:
+        def write(tx: Tx, now: int) -> RedriveView:
             view = self._locked(tx, redrive_id, actor)
             if view.standing(now) is not State.PLANNED:
                 raise Conflict(
@@ -102,8 +105,9 @@ class Releases:
             begin_release(tx, now, view, actor)
             return redrives.found(tx, redrive_id)
 
-        return self._ledger.transact_sync(operation, "operator")
+        return self._ledger.transact_sync(write, "operator")
 
+    @operation(Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/{redrive}/halt", "halt_redrive"))
     def halt(self, redrive_id: str, *, reason: str, actor: str = "library") -> RedriveView:
         """Halt a replay, so that no more of its deliveries start after this call returns.
 
@@ -122,6 +126,9 @@ class Releases:
         self._take_back({redrive_id: self._stop(redrive_id, reason, actor)})
         return self._ledger.read_sync(lambda tx: redrives.found(tx, redrive_id))
 
+    @operation(
+        Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/halt", "halt_redrives", wrapper="Halted.halted")
+    )
     def halt_all(self, *, reason: str, actor: str = "library") -> list[str]:
         """Halt every running replay that the actor may access, and return their IDs.
 
@@ -148,7 +155,7 @@ class Releases:
         self._take_back(halted)
         if busy is not None:
             raise busy
-        if any(includes_own(actor, view) and not sees_redrive(actor, view) for view in self.going_out()):
+        if any(lookup.shares_replay(actor, view) and not lookup.sees_replay(actor, view) for view in self.going_out()):
             hint = "ask an unrestricted operator to halt it"
             if tenants := tenants_of(actor):
                 hint += f", or stop your deliveries: redrive pause --tenant {shlex.quote(min(tenants))} --reason ..."
@@ -163,13 +170,13 @@ class Releases:
     def _stop(self, redrive_id: str, reason: str, actor: str) -> set[int]:
         """Halt one replay and return the seqs of its deliveries that other transactions have locked."""
 
-        def operation(tx: Tx, now: int) -> set[int]:
+        def write(tx: Tx, now: int) -> set[int]:
             view = self._locked(tx, redrive_id, actor)
             if view.state is not State.RELEASING:
                 raise Conflict(f"nothing to halt: the replay is {view.standing(now)}", param="id")
             return halt(tx, now, view, actor, reason)
 
-        return self._ledger.transact_sync(operation, "operator")
+        return self._ledger.transact_sync(write, "operator")
 
     def _take_back(self, stopped: Mapping[str, set[int]]) -> None:
         """Finish stopping replays by withdrawing the unstarted deliveries that were locked on the first try.
@@ -184,6 +191,7 @@ class Releases:
                 if not locked[one]:
                     del locked[one]
 
+    @operation(Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/{redrive}/resume", "resume_redrive"))
     def resume(
         self,
         redrive_id: str,
@@ -210,7 +218,7 @@ class Releases:
         check_reason(reason)
         self._check_fixed(redrive_id, actor, attended)
 
-        def operation(tx: Tx, now: int) -> RedriveView:
+        def write(tx: Tx, now: int) -> RedriveView:
             view = self._locked(tx, redrive_id, actor)
             if view.standing(now) is not State.HALTED:
                 raise Conflict(f"cannot resume: the replay is {view.standing(now)}", param="id")
@@ -226,8 +234,9 @@ class Releases:
             set_state(tx, now, view, State.RELEASING, actor, reason, "redrive.resume", rate)
             return redrives.found(tx, redrive_id)
 
-        return self._ledger.transact_sync(operation, "operator")
+        return self._ledger.transact_sync(write, "operator")
 
+    @operation(Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/{redrive}/rate", "pace_redrive"))
     def set_rate(self, redrive_id: str, rate: Rate, *, reason: str, actor: str = "library") -> RedriveView:
         """Change a replay's rate.
 
@@ -242,7 +251,7 @@ class Releases:
         """
         check_reason(reason)
 
-        def operation(tx: Tx, now: int) -> RedriveView:
+        def write(tx: Tx, now: int) -> RedriveView:
             view = self._locked(tx, redrive_id, actor)
             if view.standing(now).over:
                 raise Conflict(f"cannot change the rate: the replay is {view.standing(now)}", param="id")
@@ -251,8 +260,9 @@ class Releases:
             append_audit(tx, now, actor, "redrive.rate", view.id, reason, before, after)
             return redrives.found(tx, redrive_id)
 
-        return self._ledger.transact_sync(operation, "operator")
+        return self._ledger.transact_sync(write, "operator")
 
+    @operation(Role.OPERATOR, "manage replays", BY_EVENT_TYPE, post("/redrives/{redrive}/end", "end_redrive"))
     def end(self, redrive_id: str, *, reason: str, actor: str = "library") -> RedriveView:
         """End a replay permanently. Deliveries not yet attempted stay dead letters, available to other plans.
 
@@ -266,7 +276,7 @@ class Releases:
         """
         check_reason(reason)
 
-        def operation(tx: Tx, now: int) -> set[int]:
+        def write(tx: Tx, now: int) -> set[int]:
             view = self._locked(tx, redrive_id, actor)
             if view.standing(now).over:
                 raise Conflict(f"nothing to end: the replay is {view.standing(now)}", param="id")
@@ -275,28 +285,35 @@ class Releases:
             tx.run(sql("redrive_end"), (view.number, State.ENDED, now))
             return others
 
-        self._take_back({redrive_id: self._ledger.transact_sync(operation, "operator")})
+        self._take_back({redrive_id: self._ledger.transact_sync(write, "operator")})
         return self._ledger.read_sync(lambda tx: redrives.found(tx, redrive_id))
 
+    @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def going_out(self, *, actor: str = "library") -> Sequence[RedriveView]:
         """List the running replays that ``actor`` may access, oldest first."""
 
         def query(tx: Tx) -> list[RedriveView]:
             live = [text_id for text_id, state in tx.rows(sql("redrive_live")) if state == State.RELEASING]
-            return [view for view in (redrives.found(tx, text_id) for text_id in live) if sees_redrive(actor, view)]
+            return [
+                view for view in (redrives.found(tx, text_id) for text_id in live) if lookup.sees_replay(actor, view)
+            ]
 
         return self._ledger.read_sync(query)
 
-    def reasons(self, redrive_id: str) -> Sequence[Reason]:
+    @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/reasons", "list_redrive_reasons"))
+    def reasons(self, redrive_id: str, *, actor: str = "library") -> Sequence[Reason]:
         """Count a replay's failed and skipped deliveries by reason, most frequent first."""
 
         def query(tx: Tx) -> list[Reason]:
             steady(tx)
-            rows = tx.rows(sql("redrive_reasons"), (redrives.found(tx, redrive_id).number,))
+            rows = tx.rows(sql("redrive_reasons"), (lookup.replay(tx, actor, redrive_id).number,))
             return [Reason(state, why or "", count, at) for state, why, count, at in rows]
 
         return self._ledger.read_sync(query)
 
+    @operation(
+        Role.VIEWER, "view replays", BY_EVENT_TYPE, get("/redrives/{redrive}/obstacles", "list_redrive_obstacles")
+    )
     def obstacles(self, redrive_id: str, *, actor: str = "library") -> Sequence[Obstacle]:
         """List the blocked destinations and missing workers that delay a running replay.
 
@@ -307,16 +324,17 @@ class Releases:
         now = self._ledger.estimate()
 
         def query(tx: Tx) -> list[Obstacle]:
-            view = visible(actor, redrives.found(tx, redrive_id))
+            view = lookup.replay(tx, actor, redrive_id)
             return describe(tx, now, view) if view.state is State.RELEASING else []
 
         return self._ledger.read_sync(query)
 
-    def canary(self, redrive_id: str) -> Mapping[str, int]:
+    @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
+    def canary(self, redrive_id: str, *, actor: str = "library") -> Mapping[str, int]:
         """Count the deliveries in a replay's canary batch by state, such as ``delivered`` or ``failed``."""
 
         def query(tx: Tx) -> dict[str, int]:
-            view = redrives.found(tx, redrive_id)
+            view = lookup.replay(tx, actor, redrive_id)
             return dict(tx.rows(sql("redrive_canary"), (view.number, view.canary)))
 
         return self._ledger.read_sync(query)
@@ -325,7 +343,7 @@ class Releases:
         now = self._ledger.estimate()
 
         def query(tx: Tx) -> None:
-            view = visible(actor, redrives.found(tx, redrive_id))
+            view = lookup.replay(tx, actor, redrive_id)
             if not view.state.over:
                 check_mended(view.shown.get("returning", 0), lambda: unmended(tx, now, view))
 
@@ -334,8 +352,7 @@ class Releases:
 
     def _locked(self, tx: Tx, redrive_id: str, actor: str) -> RedriveView:
         check_label(actor, "actor")
-        permit(actor, Role.OPERATOR, "manage replays")
-        return visible(actor, redrives.locked(tx, redrive_id))
+        return lookup.replay(tx, actor, redrive_id, lock=True)
 
     def _pace(self, tx: Tx, view: RedriveView, rate: Rate) -> None:
         if rate.interval_ns < view.rate.interval_ns:
@@ -371,8 +388,15 @@ class Releases:
         time.sleep(min(pauses, default=0.0))
         return bool(pauses)
 
+    @operation(Role.VIEWER, "view replays", BY_EVENT_TYPE)
     def watch(
-        self, redrive_id: str, *, stop: threading.Event, wait_s: float, seen: Callable[[RedriveView], None]
+        self,
+        redrive_id: str,
+        *,
+        stop: threading.Event,
+        wait_s: float,
+        seen: Callable[[RedriveView], None],
+        actor: str = "library",
     ) -> RedriveView:
         """Advance a replay until it finishes or halts, and return its latest state.
 
@@ -381,7 +405,9 @@ class Releases:
             stop: Event that makes the call return early.
             wait_s: Return after this many seconds without a newly queued delivery.
             seen: Called with the replay's state after each step.
+            actor: User whose permissions apply.
         """
+        self._ledger.peek_sync(lambda tx: lookup.replay(tx, actor, redrive_id))
         end = time.monotonic() + wait_s
         released = -1
         while True:

@@ -11,12 +11,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Final, NamedTuple
 
-from redrive.domain.actor import Actor, sees, tenants_of
+from redrive.access import lookup
+from redrive.domain.actor import event_types_of, sees
 from redrive.domain.delivery import Disposition
 from redrive.domain.event_filter import filter_matches
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.recovery import LeftOut
-from redrive.errors import InvalidInput, NotFound
+from redrive.errors import InvalidInput
 from redrive.ledger.limits import pauses
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import DeliveryFilter, refuse_empty
@@ -29,7 +30,7 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tables.resends import Copy, StoredEvent
 from redrive.ledger.tx import Tx
 from redrive.recovery.obstacles import Candidate
-from redrive.recovery.preview import LISTED, MOST, Group, Survey, check_tenant, digest_of
+from redrive.recovery.preview import LISTED, MOST, Group, Survey, digest_of
 
 FILTERS: Final = ("tenant", "destination", "event_type", "event_id", "since", "until")
 _PAGE: Final = 1000
@@ -199,20 +200,19 @@ def _matches(tx: Tx, selection: Resend, actor: str) -> Iterator[_Match]:
 
     if selection.deliveries:
         for delivery_id in dict.fromkeys(selection.deliveries):
-            view = timeline.show(tx, timeline.find(tx, delivery_id))
-            if not sees(actor, view.tenant, view.event_type):
-                raise timeline.missing(delivery_id)
-            yield _of_delivery(view)
+            yield _of_delivery(timeline.show(tx, lookup.delivery(tx, actor, delivery_id)))
         return
-    target = None if selection.destination is None else _destination(tx, selection, actor)
-    types = actor.event_types if isinstance(actor, Actor) else None
+    selection = in_scope(selection, actor)
+    target = None
+    if selection.destination is not None:
+        target = lookup.destination(tx, actor, selection.destination, selection.tenant)
     filters = DeliveryFilter(
         tenant=selection.tenant if target is None else target.tenant,
         destination=None if target is None else target.destination_id,
         handler=WEBHOOK,
         dispositions=(Disposition.DELIVERED, Disposition.NO_OP),
         event_type=selection.event_type,
-        event_types=None if types is None else sorted(types),
+        event_types=event_types_of(actor),
         event_key=selection.event_id,
         since=selection.since,
         until=selection.until,
@@ -227,8 +227,8 @@ def _matches(tx: Tx, selection: Resend, actor: str) -> Iterator[_Match]:
     while True:
         page = search.search_deliveries(tx, filters, after, _PAGE)
         for view in page.items:
-            check_tenant(actor, view)
-            yield _of_delivery(view)
+            if sees(actor, view.tenant, view.event_type):
+                yield _of_delivery(view)
         if (after := page.next) is None:
             return
 
@@ -246,18 +246,14 @@ def _of_delivery(view: DeliveryView) -> _Match:
     )
 
 
-def _destination(tx: Tx, selection: Resend, actor: str) -> DestinationRow:
-    """Resolve the selection's destination among those that the actor may access."""
-    name, own = selection.destination, tenants_of(actor)
-    rows = (row for row in registry.listed(tx, selection.tenant) if own is None or row.tenant in own)
-    found = [row for row in rows if name in (row.destination_id, row.name)]
-    if not found:
-        raise NotFound(f"there is no destination {name!r}", param="destination", hint="see: redrive destination list")
-    if len(found) > 1:
-        raise InvalidInput(
-            f"several tenants have a destination {name!r}", param="tenant", hint="add a tenant, or use the dst_ ID"
-        )
-    return found[0]
+def in_scope(selection: Resend, actor: str) -> Resend:
+    """Confine a selection's filters to the actor's scope."""
+    if selection.event_type is not None:
+        lookup.event_type(actor, selection.event_type)
+    covered = lookup.tenants(actor, selection.tenant)
+    if selection.deliveries or covered is None or len(covered) != 1:
+        return selection
+    return replace(selection, tenant=min(covered))
 
 
 def freeze(tx: Tx, now: int, *, number: int, copies: Sequence[Copy], after: int) -> None:

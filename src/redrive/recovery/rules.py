@@ -9,7 +9,6 @@ import json
 from dataclasses import replace
 from typing import Final
 
-from redrive.domain.actor import Role, permit
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict
@@ -47,12 +46,11 @@ def approve_over(
     """Require approval for plans with more than ``most`` deliveries.
 
     Raises:
-        Forbidden: The actor is not an unrestricted admin.
         Conflict: The current threshold differs from ``seen``.
     """
     check_reason(reason)
     check_label(actor, "actor")
-    permit(actor, Role.ADMIN, "change the approval threshold", None)
+    tx.rows(sql("audit_lock"))  # before reading, so that a concurrent change is detected
     before = in_force(tx, configured).approve_over
     if seen is not None and seen.approve_over != before:
         raise Conflict(

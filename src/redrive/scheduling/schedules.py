@@ -9,7 +9,8 @@ from datetime import datetime
 from itertools import islice
 from typing import Final
 
-from redrive.domain.actor import Role, permit, permit_work
+from redrive.access.declaration import BY_TENANT, get, operation, post
+from redrive.domain.actor import Role, permit, permit_work, sees
 from redrive.domain.delivery import Disposition
 from redrive.domain.handlers import SWEEP, SWEEPS
 from redrive.domain.identity import to_text
@@ -107,7 +108,10 @@ class Schedules:
 
     # Queries
 
-    def list(self) -> Sequence[ScheduleView]:
+    @operation(
+        Role.VIEWER, "view schedules", endpoint=get("/schedules", "list_schedules", page_key=lambda view: view.name)
+    )
+    def list(self, *, actor: str = "library") -> Sequence[ScheduleView]:
         """Return all schedules, sorted by name."""
         now = self._ledger.estimate()
 
@@ -130,7 +134,8 @@ class Schedules:
         """Return this application's definition of the named schedule, or None if it has none."""
         return self._known.get(name)
 
-    def next(self, name: str, count: int = 10) -> Sequence[int]:
+    @operation(Role.VIEWER, "view schedules")
+    def next(self, name: str, count: int = 10, *, actor: str = "library") -> Sequence[int]:
         """Return upcoming due times, in microseconds since the Unix epoch.
 
         Args:
@@ -139,7 +144,8 @@ class Schedules:
         """
         return list(islice(self.timing(name).after(self._ledger.estimate()), min(count, MOST)))
 
-    def timing(self, name: str) -> Timing:
+    @operation(Role.VIEWER, "view schedules")
+    def timing(self, name: str, *, actor: str = "library") -> Timing:
         """Return the named schedule's timing from this application's definition, or else from the ledger."""
         if name in self._known:
             return self._known[name].timing
@@ -151,8 +157,15 @@ class Schedules:
             raise _unknown(name)
         return found[0]
 
+    @operation(Role.VIEWER, "view schedules")
     def history(
-        self, name: str, *, decision: str | None = None, limit: int = 100, before: int | None = None
+        self,
+        name: str,
+        *,
+        decision: str | None = None,
+        limit: int = 100,
+        before: int | None = None,
+        actor: str = "library",
     ) -> Sequence[OccurrenceView]:
         """Return past due times and their outcomes, newest first.
 
@@ -175,6 +188,12 @@ class Schedules:
 
     # Actions
 
+    @operation(
+        Role.OPERATOR,
+        "manage schedules",
+        BY_TENANT,
+        post("/schedules/{schedule}/run", "run_schedule", idempotent_with="at"),
+    )
     def run(
         self, name: str, at: datetime | None = None, *, reason: str | None = None, actor: str = "library"
     ) -> OccurrenceView:
@@ -196,7 +215,7 @@ class Schedules:
         self._permit(name, actor)
         given = None if at is None else utc_us(at)
 
-        def operation(tx: Tx, now: int) -> OccurrenceView:
+        def write(tx: Tx, now: int) -> OccurrenceView:
             due = (now if given is None else given) // SECOND * SECOND
             if due > now:
                 raise InvalidInput(
@@ -206,8 +225,14 @@ class Schedules:
             (found,) = schedules.history(tx, name, due + 1, None, 1)
             return _occurrence(name, found)
 
-        return self._ledger.transact_sync(operation)
+        return self._ledger.transact_sync(write)
 
+    @operation(
+        Role.OPERATOR,
+        "manage schedules",
+        BY_TENANT,
+        post("/schedules/{schedule}/backfill", "backfill_schedule", wrapper="Requested.requested"),
+    )
     def backfill(
         self, name: str, since: datetime, until: datetime, *, reason: str | None = None, actor: str = "library"
     ) -> int:
@@ -231,7 +256,7 @@ class Schedules:
         self._permit(name, actor)
         begin, end, timing = utc_us(since, "since"), utc_us(until, "until"), self.timing(name)
 
-        def operation(tx: Tx, now: int) -> int:
+        def write(tx: Tx, now: int) -> int:
             due, more = come(timing, begin - 1, min(end - 1, now), MOST)
             if more:
                 raise InvalidInput(
@@ -241,8 +266,9 @@ class Schedules:
                 )
             return self._ask(tx, now, name, due, reason, actor)
 
-        return self._ledger.transact_sync(operation)
+        return self._ledger.transact_sync(write)
 
+    @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post("/schedules/{schedule}/pause", "pause_schedule"))
     def pause(self, name: str, *, reason: str, actor: str = "library") -> ScheduleView:
         """Pause a schedule and return its new state. Runs requested with :meth:`run` still start.
 
@@ -257,7 +283,7 @@ class Schedules:
         self._permit(name, actor, runs=False)
         check_reason(reason)
 
-        def operation(tx: Tx, now: int) -> ScheduleView:
+        def write(tx: Tx, now: int) -> ScheduleView:
             standing = self._lock(tx, now, name)
             if standing.paused_at is not None:
                 raise Conflict(f"{name} is already paused by {standing.paused_by}: {standing.paused_why}", param="name")
@@ -265,8 +291,9 @@ class Schedules:
             append_audit(tx, now, actor, "schedule.paused", f"schedule {name}", reason)
             return _view(tx, self._lock(tx, now, name))
 
-        return self._ledger.transact_sync(operation)
+        return self._ledger.transact_sync(write)
 
+    @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post("/schedules/{schedule}/resume", "resume_schedule"))
     def resume(self, name: str, *, reason: str | None = None, actor: str = "library") -> ScheduleView:
         """Resume a paused schedule and return its new state.
 
@@ -283,7 +310,7 @@ class Schedules:
         """
         self._permit(name, actor)
 
-        def operation(tx: Tx, now: int) -> ScheduleView:
+        def write(tx: Tx, now: int) -> ScheduleView:
             standing = self._lock(tx, now, name)
             if standing.paused_at is None:
                 raise NotFound(f"{name} is not paused", param="name")
@@ -293,8 +320,9 @@ class Schedules:
             append_audit(tx, now, actor, "schedule.resumed", f"schedule {name}", reason)
             return _view(tx, self._lock(tx, now, name))
 
-        return self._ledger.transact_sync(operation)
+        return self._ledger.transact_sync(write)
 
+    @operation(Role.OPERATOR, "manage schedules", BY_TENANT, post("/schedules/{schedule}/remove", "remove_schedule"))
     def remove(self, name: str, *, reason: str, actor: str = "library") -> ScheduleView:
         """Remove a schedule that the application no longer defines, so that it is not reported as late.
 
@@ -315,7 +343,7 @@ class Schedules:
         check_label(actor, "actor")
         check_reason(reason)
 
-        def operation(tx: Tx, now: int) -> ScheduleView:
+        def write(tx: Tx, now: int) -> ScheduleView:
             standing = self._lock(tx, now, name)
             if standing.live or name in self._known:
                 where = "the application" if name in self._known else f"running worker {standing.worker}"
@@ -329,7 +357,7 @@ class Schedules:
             append_audit(tx, now, actor, "schedule.removed", f"schedule {name}", reason, before, after)
             return _view(tx, standing)
 
-        return self._ledger.transact_sync(operation)
+        return self._ledger.transact_sync(write)
 
     def _waited(self, tx: Tx, now: int, standing: Standing) -> Sequence[int]:
         """Return the due times that were waiting when the pause began and should run now.
@@ -356,6 +384,8 @@ class Schedules:
         known = self._known.get(name)
         tenant = None if known is None or known.handler in SWEEPS else known.tenant
         permit(actor, Role.OPERATOR, "manage schedules", tenant)
+        if tenant is not None and not sees(actor, tenant, None):  # the actor has selected another tenant
+            raise _unknown(name)
         if runs:
             permit_work(actor, (known or self._on_ledger(name)).handler)
 

@@ -9,10 +9,12 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from redrive.domain.actor import Role, permit
+from redrive.access import declaration, lookup
+from redrive.access.declaration import BY_EVENT_TYPE, BY_TENANT, operation
+from redrive.domain.actor import DEFAULT_TENANT, Role, event_types_of
 from redrive.domain.identity import to_text
 from redrive.domain.values import check_event_type, check_label, check_reason, check_slug
-from redrive.errors import Conflict, InvalidInput, NotFound
+from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.base import Ledger
 from redrive.ledger.limits import destination_state as switched
 from redrive.ledger.statements import sql
@@ -23,8 +25,10 @@ from redrive.ledger.tx import Tx
 from redrive.webhooks import removal, switching
 from redrive.webhooks.differences import described, differences
 from redrive.webhooks.guard import AddressPolicy
+from redrive.webhooks.masking import is_masked, mask
 from redrive.webhooks.model import Destination as Destination
 from redrive.webhooks.model import load as load
+from redrive.webhooks.privileged_settings import may_set_all, permit_settings
 from redrive.webhooks.removal import Removal
 from redrive.webhooks.schemas import Schemas
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
@@ -48,10 +52,37 @@ def _check_not_removed(destination: Destination | DestinationRow) -> None:
         raise Conflict(f"destination {destination.destination_id} was removed", param="name", hint="add a new one")
 
 
+def _locked(tx: Tx, actor: str, name: str, tenant: str) -> DestinationRow:
+    """Return a destination, locked so that a concurrent change is neither lost nor able to undo its removal."""
+    destination_id = lookup.destination(tx, actor, name, tenant).destination_id
+    tx.rows(sql("destination_lock"), (destination_id,))
+    return lookup.destination(tx, actor, destination_id, tenant)
+
+
+def _unmasked(settings: DestinationSettings, row: DestinationRow) -> DestinationSettings:
+    """Restore the stored URL in settings that were read from the REST API, which hides the path."""
+    if not is_masked(settings.url):
+        return settings
+    if settings.url != mask(row.url):
+        raise _masked_url()
+    return replace(settings, url=row.url)
+
+
+def _masked_url() -> InvalidInput:
+    return InvalidInput(
+        "the URL ends in /..., which stands for a path that the API hides",
+        param="url",
+        hint="set the complete URL, for example with dataclasses.replace(settings, url=...)",
+    )
+
+
 class Destinations:
     """Manage webhook destinations. Available as ``app.destinations``.
 
     All methods block; use ``asyncio.to_thread`` from a coroutine.
+
+    If you pass ``tenant``, another tenant's ID raises :class:`~redrive.errors.NotFound`. If you omit it, an ID can
+    belong to any of the actor's tenants, and a name belongs to the actor's only tenant, or else to ``default``.
 
     Args:
         ledger: Ledger that stores the destinations.
@@ -62,12 +93,13 @@ class Destinations:
         self._ledger = ledger
         self._guard = guard
 
+    @operation(Role.OPERATOR, "add destinations", BY_TENANT)
     def add(
         self,
         name: str,
         settings: DestinationSettings,
         *,
-        tenant: str = "default",
+        tenant: str = DEFAULT_TENANT,
         actor: str = "library",
         reason: str | None = None,
     ) -> Destination:
@@ -86,11 +118,14 @@ class Destinations:
         """
         check_slug(name, "name")
         check_label(tenant, "tenant")
-        permit(actor, Role.OPERATOR, "add destinations", tenant)
+        tenant = lookup.owner(actor, tenant)
+        if is_masked(settings.url):
+            raise _masked_url()
+        permit_settings(actor, DestinationSettings(settings.url), settings)
         settings.target(self._guard)
         destination_id = to_text("dst", secrets.token_bytes(16))
 
-        def operation(tx: Tx, now: int) -> Destination:
+        def write(tx: Tx, now: int) -> Destination:
             row = DestinationRow(
                 destination_id,
                 tenant,
@@ -114,14 +149,15 @@ class Destinations:
             append_audit(tx, now, actor, "destination.add", destination_id, reason, None, described(settings))
             return load(tx, row)
 
-        return self._ledger.transact_sync(operation, "operator")
+        return self._ledger.transact_sync(write, "operator")
 
+    @operation(Role.OPERATOR, "change destinations", BY_TENANT)
     def change(
         self,
         name: str,
         settings: DestinationSettings,
         *,
-        tenant: str = "default",
+        tenant: str = DEFAULT_TENANT,
         actor: str = "library",
         reason: str | None = None,
         current: DestinationSettings | None = None,
@@ -143,34 +179,26 @@ class Destinations:
             ForbiddenAddress: SSRF protection blocks the URL.
             NotFound: The destination does not exist.
         """
-        settings.target(self._guard)
 
-        def operation(tx: Tx, now: int) -> Destination:
-            row = self._locked(tx, tenant, name)
-            permit(actor, Role.OPERATOR, "change destinations", row.tenant)
-            _check_not_removed(row)
-            if current is not None and load(tx, row).settings != current:
+        def edit(tx: Tx, now: int, row: DestinationRow) -> DestinationSettings:
+            if current is not None and load(tx, row).settings != _unmasked(current, row):
                 raise Conflict(
                     f"destination {row.name} has changed since you loaded it",
                     param="name",
                     hint="reload the destination and try again",
                 )
-            was, told = _differences(tx, row, settings)
-            new = row._replace(scope=settings.scope, url=settings.url, settings=settings.to_json(), updated_at=now)
-            registry.update(tx, new, settings.event_types, settings.policy)
-            registry.set_credential(tx, row.destination_id, settings.credential_scope)
-            append_audit(tx, now, actor, "destination.change", row.destination_id, reason, was, told)
-            return load(tx, new)
+            return _unmasked(settings, row)
 
-        return self._ledger.transact_sync(operation, "operator")
+        return self._update(name, tenant, actor, reason, edit)
 
+    @operation(Role.OPERATOR, "change destinations", BY_TENANT)
     def rotate_secret(
         self,
         name: str,
         ref: str,
         *,
         overlap_us: int,
-        tenant: str = "default",
+        tenant: str = DEFAULT_TENANT,
         actor: str = "library",
         reason: str | None = None,
     ) -> Destination:
@@ -187,35 +215,77 @@ class Destinations:
         Raises:
             NotFound: The destination does not exist.
         """
-        current = self.get(name, tenant=tenant)
-        until = self._ledger.estimate() + overlap_us
-        old = tuple(
-            replace(secret, until=min(secret.until or until, until))
-            for secret in current.settings.secrets
-            if secret.until is None or secret.until > self._ledger.estimate()
-        )
-        settings = replace(current.settings, secrets=(SigningSecret(ref), *old))
-        return self.change(name, settings, tenant=tenant, actor=actor, reason=reason)
 
-    def get(self, name: str, *, tenant: str = "default") -> Destination:
+        def edit(tx: Tx, now: int, row: DestinationRow) -> DestinationSettings:
+            settings, until = load(tx, row).settings, now + overlap_us
+            old = (
+                replace(secret, until=min(secret.until or until, until))
+                for secret in settings.secrets
+                if secret.until is None or secret.until > now
+            )
+            return replace(settings, secrets=(SigningSecret(ref), *old))
+
+        return self._update(name, tenant, actor, reason, edit)
+
+    def _update(
+        self,
+        name: str,
+        tenant: str,
+        actor: str,
+        reason: str | None,
+        edit: Callable[[Tx, int, DestinationRow], DestinationSettings],
+    ) -> Destination:
+        """Replace a destination's settings with the result of ``edit``, which runs while the destination is locked."""
+
+        def update(tx: Tx, now: int) -> Destination:
+            row = _locked(tx, actor, name, tenant)
+            _check_not_removed(row)
+            settings = edit(tx, now, row)
+            if not may_set_all(actor):  # only an admin can replace settings that this version cannot read
+                permit_settings(actor, load(tx, row).settings, settings)
+            settings.target(self._guard)
+            before, after = _differences(tx, row, settings)
+            new = row._replace(scope=settings.scope, url=settings.url, settings=settings.to_json(), updated_at=now)
+            registry.update(tx, new, settings.event_types, settings.policy)
+            registry.set_credential(tx, row.destination_id, settings.credential_scope)
+            append_audit(tx, now, actor, "destination.change", row.destination_id, reason, before, after)
+            return load(tx, new)
+
+        return self._ledger.transact_sync(update, "operator")
+
+    @operation(Role.VIEWER, "view destinations", BY_TENANT)
+    def get(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library") -> Destination:
         """Return a destination.
 
         Args:
             name: Destination name or ``dst_`` ID.
-            tenant: Tenant in which to look up the name.
+            tenant: Tenant that owns the destination.
+            actor: User whose permissions apply.
 
         Raises:
             NotFound: The destination does not exist.
         """
-        return self._ledger.read_sync(lambda tx: load(tx, self._named(tx, tenant, name)))
+        return self._ledger.read_sync(lambda tx: load(tx, lookup.destination(tx, actor, name, tenant)))
 
-    def list(self, *, tenant: str | None = None, removed: bool = False) -> list[Destination]:
+    @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
+    def list(self, *, tenant: str | None = None, removed: bool = False, actor: str = "library") -> list[Destination]:
         """Return the destinations of ``tenant``, or of all tenants. With ``removed``, return only the removed ones."""
-        return self._ledger.read_sync(
-            lambda tx: [load(tx, row) for row in registry.listed(tx, tenant) if row.removed == removed]
-        )
 
-    def preview_removal(self, name: str, *, tenant: str = "default", actor: str = "library") -> Removal:
+        def query(tx: Tx) -> list[Destination]:
+            return [load(tx, row) for row in lookup.visible_destinations(tx, actor, tenant) if row.removed == removed]
+
+        destinations = self._ledger.read_sync(query)
+        if event_types_of(actor) is None:
+            return destinations
+        return [replace(destination, receiver_duplicates=0) for destination in destinations]  # counts all event types
+
+    @operation(
+        Role.VIEWER,
+        "view destinations",
+        BY_TENANT,
+        declaration.get("/destinations/{destination}/remove/preview", "preview_destination_removal"),
+    )
+    def preview_removal(self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library") -> Removal:
         """Count the deliveries that :meth:`remove` would affect, without changing anything.
 
         Args:
@@ -223,15 +293,17 @@ class Destinations:
             tenant: Tenant that owns the destination.
             actor: User whose permissions apply.
         """
+        return self._ledger.read_sync(
+            lambda tx: removal.preview(tx, lookup.destination(tx, actor, name, tenant).destination_id)
+        )
 
-        def query(tx: Tx) -> Removal:
-            row = self._named(tx, tenant, name)
-            permit(actor, Role.VIEWER, "view destinations", row.tenant)
-            return removal.preview(tx, row.destination_id)
-
-        return self._ledger.read_sync(query)
-
-    def remove(self, name: str, *, reason: str, tenant: str = "default", actor: str = "library") -> Removal:
+    @operation(
+        Role.OPERATOR,
+        "remove destinations",
+        BY_TENANT,
+        declaration.post("/destinations/{destination}/remove", "remove_destination"),
+    )
+    def remove(self, name: str, *, reason: str, tenant: str = DEFAULT_TENANT, actor: str = "library") -> Removal:
         """Remove a destination permanently, cancel its pending deliveries, and return the counts.
 
         Its history is kept, and its name can be reused. If the call is interrupted, workers cancel the rest.
@@ -247,23 +319,23 @@ class Destinations:
         """
         check_reason(reason)
 
-        def operation(tx: Tx, now: int) -> str:
-            row = self._locked(tx, tenant, name)
-            permit(actor, Role.OPERATOR, "remove destinations", row.tenant)
+        def write(tx: Tx, now: int) -> str:
+            row = _locked(tx, actor, name, tenant)
             if not row.removed:
                 removal.mark(tx, now, row, actor, reason)
             return row.destination_id
 
-        destination_id = self._ledger.transact_sync(operation, "operator")
+        destination_id = self._ledger.transact_sync(write, "operator")
         waiting, running = removal.cancel_pending(self._ledger, destination_id, actor, reason)
         return replace(self.preview_removal(destination_id), waiting=waiting, running=running)
 
+    @operation(Role.OPERATOR, "disable destinations", BY_TENANT)
     def disable(
         self,
         name: str,
         *,
         reason: str,
-        tenant: str = "default",
+        tenant: str = DEFAULT_TENANT,
         actor: str = "library",
         progress: Callable[[int], None] | None = None,
     ) -> int:
@@ -289,11 +361,12 @@ class Destinations:
         destination_id = self._switch(name, tenant, False, actor, reason)
         return switching.set_holds(self._ledger, destination_id, True, actor, reason, progress)
 
+    @operation(Role.OPERATOR, "enable destinations", BY_TENANT)
     def enable(
         self,
         name: str,
         *,
-        tenant: str = "default",
+        tenant: str = DEFAULT_TENANT,
         actor: str = "library",
         progress: Callable[[int], None] | None = None,
         reason: str | None = None,
@@ -363,7 +436,10 @@ class Destinations:
         """
         return switching.finish(self._ledger, stop) + removal.finish(self._ledger, ENGINE, stop)
 
-    def test(self, name: str, *, tenant: str = "default", actor: str = "library", reason: str | None = None) -> Tried:
+    @operation(Role.OPERATOR, "test destinations", BY_TENANT)
+    def test(
+        self, name: str, *, tenant: str = DEFAULT_TENANT, actor: str = "library", reason: str | None = None
+    ) -> Tried:
         """Send one signed ``redrive.test`` event immediately and return the result.
 
         No delivery is created. The result, including a failure to send, is recorded in the audit log.
@@ -381,11 +457,11 @@ class Destinations:
         """
         from redrive.webhooks.probe import test
 
-        found = self.get(name, tenant=tenant)
-        permit(actor, Role.OPERATOR, "test destinations", found.tenant)
+        found = self.get(name, tenant=tenant, actor=actor)
         _check_not_removed(found)
         return test(self._ledger, self._guard, found, actor, reason)
 
+    @operation(Role.OPERATOR, "set schemas")
     def set_schema(
         self,
         event_type: str,
@@ -409,48 +485,32 @@ class Destinations:
             InvalidInput: The event type or schema is invalid.
         """
         check_event_type(event_type)
-        permit(actor, Role.OPERATOR, "set schemas", None)
         text = None
         if schema is not None:
             Schemas().register(event_type, schema)  # type: ignore[arg-type]
             text = schema if isinstance(schema, str) else json.dumps(schema)
 
-        def operation(tx: Tx, now: int) -> None:
+        def write(tx: Tx, now: int) -> None:
+            tx.rows(sql("registry_lock"))  # before reading, so that a concurrent change is detected
             before = dict(registry.schemas(tx)).get(event_type)
             if current is not ... and (None if before is None else json.loads(before)) != current:
                 raise Conflict(f"the schema of {event_type} has changed since you loaded it", param="schema")
             registry.set_schema(tx, event_type, text, now)
             append_audit(tx, now, actor, "event_type.schema", event_type, reason, before, text)
 
-        self._ledger.transact_sync(operation, "operator")
+        self._ledger.transact_sync(write, "operator")
 
-    def schemas(self) -> dict[str, Any]:
+    @operation(Role.VIEWER, "view schemas")
+    def schemas(self, *, actor: str = "library") -> dict[str, Any]:
         """Return the JSON Schemas, keyed by event type."""
         stored = self._ledger.read_sync(registry.schemas)
         return {event_type: json.loads(text) for event_type, text in stored}
 
-    def _named(self, tx: Tx, tenant: str, name: str) -> DestinationRow:
-        row = registry.find(tx, name) if name.startswith("dst_") else registry.find_named(tx, tenant, name)
-        if row is None:
-            raise NotFound(
-                f"tenant {tenant!r} has no destination {name!r}",
-                param="name",
-                hint="see: redrive destination list",
-            )
-        return row
-
-    def _locked(self, tx: Tx, tenant: str, name: str) -> DestinationRow:
-        """Return a destination, locked so that a concurrent change cannot undo its removal."""
-        destination_id = self._named(tx, tenant, name).destination_id
-        tx.rows(sql("destination_lock"), (destination_id,))
-        return self._named(tx, tenant, destination_id)
-
     def _switch(self, name: str, tenant: str, enabled: bool, actor: str, reason: str | None) -> str:
-        def operation(tx: Tx, now: int) -> str:
-            row = self._locked(tx, tenant, name)
-            permit(actor, Role.OPERATOR, f"{'enable' if enabled else 'disable'} destinations", row.tenant)
+        def write(tx: Tx, now: int) -> str:
+            row = _locked(tx, actor, name, tenant)
             _check_not_removed(row)
             switching.set_enabled(tx, now, row, enabled, actor, reason)
             return row.destination_id
 
-        return self._ledger.transact_sync(operation, "operator")
+        return self._ledger.transact_sync(write, "operator")

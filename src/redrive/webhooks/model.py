@@ -9,6 +9,7 @@ from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tables.destinations import DestinationRow
 from redrive.ledger.times import iso
 from redrive.ledger.tx import Tx
+from redrive.webhooks.masking import etag_of
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url
 
@@ -46,6 +47,11 @@ class Destination:
         """Whether the destination was removed. ``disabled_at`` and ``disabled_why`` then describe the removal."""
         return registry.REMOVED in self.name
 
+    @property
+    def etag(self) -> str:
+        """The REST API's ETag for the destination's current settings."""
+        return etag_of(self.settings)
+
     def as_dict(self) -> dict[str, Any]:
         """Return a JSON-serializable dict. The URL's path and query are omitted because they may contain a token."""
         return {
@@ -59,6 +65,7 @@ class Destination:
             "disabled_why": self.disabled_why,
             "created_at": iso(self.created_at),
             "receiver_duplicates": self.receiver_duplicates,
+            "etag": self.etag,
             **self.settings.public(),
         }
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from redrive.domain.actor import Role, role_of, tenants_of
+from redrive.domain.actor import Role, role_of, sees_all
 from redrive.errors import Forbidden
 from redrive.webhooks.settings import DestinationSettings
 
@@ -24,7 +24,7 @@ _SENT: Final = ("headers", "client_cert_file", "proxy_authorization")
 
 def may_set_all(actor: str) -> bool:
     """Return whether the actor may change every setting, including secrets."""
-    return role_of(actor) is Role.ADMIN and tenants_of(actor) is None
+    return role_of(actor) is Role.ADMIN and sees_all(actor)
 
 
 def permit_settings(actor: str, old: DestinationSettings, new: DestinationSettings) -> None:

@@ -7,12 +7,12 @@ from typing import Annotated, Final
 
 from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import says
-from redrive.api.route import Row
+from redrive.api.route import serve
 from redrive.api.routes.deliveries import State
 from redrive.api.routes.pagination import Past, Reason, Which, common
-from redrive.domain.actor import Role
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeliveryFilter
+from redrive.recovery.bulk import Bulk
 from redrive.recovery.bulk_report import BulkReport
 from redrive.recovery.bulk_selection import Deliveries
 
@@ -30,7 +30,7 @@ class BulkSelection(Which):
 
 def _selection(caller: Caller, given: BulkSelection) -> Deliveries:
     """Build the selection. A token's own restrictions are not filters, so an empty request selects nothing."""
-    names = [one.name for one in PARAMETERS if one.name != "tenant" or caller.names_tenant]
+    names = [one.name for one in PARAMETERS]
     filtered = any(getattr(given, name) not in (None, ()) for name in (*names, "state", "held"))
     if filtered is bool(given.deliveries):
         raise InvalidInput("set either deliveries or a filter such as destination, but not both", param="deliveries")
@@ -96,8 +96,8 @@ def cancel_deliveries(caller: Caller, given: BulkCancel) -> BulkReport:
 
 
 ROUTES: Final = (
-    Row("POST", "/bulk/retry/preview", preview_retry, Role.OPERATOR),
-    Row("POST", "/bulk/retry", retry_deliveries, Role.OPERATOR),
-    Row("POST", "/bulk/cancel/preview", preview_cancel, Role.OPERATOR),
-    Row("POST", "/bulk/cancel", cancel_deliveries, Role.OPERATOR),
+    serve("POST", "/bulk/retry/preview", preview_retry, Bulk.preview_retry),
+    serve("POST", "/bulk/retry", retry_deliveries, Bulk.retry),
+    serve("POST", "/bulk/cancel/preview", preview_cancel, Bulk.preview_cancel),
+    serve("POST", "/bulk/cancel", cancel_deliveries, Bulk.cancel),
 )

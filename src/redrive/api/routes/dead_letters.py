@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import Annotated, Any, Final
 
 from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import says
 from redrive.api.responses import Listed
-from redrive.api.route import Row
+from redrive.api.route import serve
 from redrive.api.routes.pagination import After, Limit, Reason, Which, common, with_filters
 from redrive.api.routes.work import Base64
-from redrive.domain.actor import Role
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.recovery import MAX_GENERATIONS
 from redrive.errors import Conflict, InvalidInput
 from redrive.ledger.queries.criteria import PARAMETERS, DeadFilter
 from redrive.ledger.records import DeadCount, DeadLetterView, ErrorGroup
-from redrive.recovery.dead_letters import Seen
+from redrive.operations.operator_api import Operations
+from redrive.recovery.dead_letters import Letters, Seen
 from redrive.recovery.preview import Selection
 
 
@@ -46,18 +47,18 @@ def dead_filter(caller: Caller, given: DeadOnes, state: DeadLetterState = DeadLe
 def list_dead_letters(caller: Caller, given: DeadWanted) -> Listed[DeadLetterView]:
     """List dead letters, newest first."""
     operations, chosen = caller.app.operations, dead_filter(caller, given, given.state)
-    page = operations.dead(chosen, after=operations.begins(given.after), limit=given.limit)
+    page = operations.dead(chosen, after=operations.begins(given.after), limit=given.limit, actor=caller.actor)
     return Listed(page.items, operations.cursor(page.next))
 
 
 def count_dead_letters(caller: Caller, given: DeadOnes) -> Listed[DeadCount]:
     """Count open dead letters by destination, cause and category, the most frequent first."""
-    return Listed(caller.app.operations.dead_counts(dead_filter(caller, given)))
+    return Listed(caller.app.operations.dead_counts(dead_filter(caller, given), actor=caller.actor))
 
 
 def group_dead_letters(caller: Caller, given: DeadOnes) -> Listed[ErrorGroup]:
     """Group open dead letters by handler, exception class and location, the most frequent first."""
-    return Listed(caller.app.operations.dead_errors(dead_filter(caller, given)))
+    return Listed(caller.app.operations.dead_errors(dead_filter(caller, given), actor=caller.actor))
 
 
 def selection(
@@ -67,12 +68,12 @@ def selection(
 
     Raises :class:`InvalidInput` if there are neither, so that an empty request cannot select every dead letter.
     """
-    names = [one.name for one in PARAMETERS if one.name != "tenant" or caller.names_tenant]
+    names = [one.name for one in PARAMETERS]
     said = [name for name in names if getattr(given, name) is not None]
     if given.deliveries:
         if said not in ([], ["tenant"]):
             raise InvalidInput("deliveries cannot be combined with filters other than tenant", param=said[-1])
-        return Selection(deliveries=given.deliveries, doubts_settled=doubts_settled, generations=generations)
+        return Selection(DeadFilter(given.tenant), given.deliveries, doubts_settled, generations)
     if not said:
         raise InvalidInput(
             "a selection of dead letters is required", hint="set deliveries, or a filter such as destination"
@@ -88,12 +89,13 @@ class Chosen:
     digest: str
     needs_approval: bool = False
     approver: str | None = None
+    tenants: Mapping[str, int] = field(default_factory=dict)
 
 
 def preview_discard(caller: Caller, given: DeadOnes) -> Chosen:
     """Count the dead letters that a discard would close, without changing anything."""
     seen = caller.app.letters.look(selection(caller, given), actor=caller.actor)
-    return Chosen(seen.count, seen.digest, seen.needs_approval, seen.approver)
+    return Chosen(seen.count, seen.digest, seen.needs_approval, seen.approver, seen.tenants)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -108,7 +110,7 @@ def approve_discard(caller: Caller, given: DiscardApproval) -> Chosen:
     """Allow a different user to discard exactly these dead letters."""
     chosen, preview = selection(caller, given), None if given.digest is None else Seen(0, given.digest)
     seen = caller.app.letters.approve_discard(chosen, reason=given.reason, actor=caller.actor, seen=preview)
-    return Chosen(seen.count, seen.digest, seen.needs_approval, seen.approver)
+    return Chosen(seen.count, seen.digest, seen.needs_approval, seen.approver, seen.tenants)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -171,11 +173,11 @@ def correct_delivery(caller: Caller, given: Correction) -> Corrected:
 
 
 ROUTES: Final = (
-    Row("GET", "/dead-letters", list_dead_letters, Role.VIEWER),
-    Row("GET", "/dead-letters/counts", count_dead_letters, Role.VIEWER),
-    Row("GET", "/dead-letters/errors", group_dead_letters, Role.VIEWER),
-    Row("POST", "/dead-letters/discard/preview", preview_discard, Role.OPERATOR),
-    Row("POST", "/dead-letters/discard/approve", approve_discard, Role.APPROVER),
-    Row("POST", "/dead-letters/discard", discard_dead_letters, Role.OPERATOR),
-    Row("POST", "/deliveries/{delivery}/correct", correct_delivery, Role.OPERATOR),
+    serve("GET", "/dead-letters", list_dead_letters, Operations.dead),
+    serve("GET", "/dead-letters/counts", count_dead_letters, Operations.dead_counts),
+    serve("GET", "/dead-letters/errors", group_dead_letters, Operations.dead_errors),
+    serve("POST", "/dead-letters/discard/preview", preview_discard, Letters.look),
+    serve("POST", "/dead-letters/discard/approve", approve_discard, Letters.approve_discard),
+    serve("POST", "/dead-letters/discard", discard_dead_letters, Letters.discard),
+    serve("POST", "/deliveries/{delivery}/correct", correct_delivery, Letters.correct),
 )

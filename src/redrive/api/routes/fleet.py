@@ -5,11 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated, Final
 
+from redrive.access import lookup
 from redrive.api.authorization import Caller, Whose
 from redrive.api.requests import says
 from redrive.api.responses import Listed
-from redrive.api.route import Row
-from redrive.api.routes.pagination import After, Limit, Nothing, Paged, Past, page_of
+from redrive.api.route import Row, serve
+from redrive.api.routes.pagination import After, Limit, Nothing, Past
 from redrive.api.routes.work import Time
 from redrive.doctor.diagnosis import Diagnosis
 from redrive.doctor.ledger import examine_ledger
@@ -17,20 +18,13 @@ from redrive.domain.actor import Role
 from redrive.domain.values import duration_us
 from redrive.insight.overview import Overview
 from redrive.insight.situation import Cause
-from redrive.insight.why import Because, Insight
-from redrive.ledger.queries.filters import HIGHEST
-from redrive.ledger.records import Count, Record, StatusView, TimelineEntry
-from redrive.ledger.stats.fairness import Figures
-from redrive.ledger.stats.fleet import DueView, Envelopes, ListedWorker
+from redrive.insight.why import Insight
+from redrive.ledger.records import Count, Record, TimelineEntry
 from redrive.ledger.tables.retention import RetentionRules, RetentionView
 from redrive.operations.audit import AuditFilter
 from redrive.operations.audit_descriptions import Change
 from redrive.operations.history import History
-
-
-def show_status(caller: Caller, given: Nothing) -> StatusView:
-    """Get a summary of the ledger: delivery counts, due work and anything that blocks it."""
-    return caller.app.operations.status()
+from redrive.operations.operator_api import Operations
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +37,7 @@ class Kept(Record):
 
 def show_retention(caller: Caller, given: Nothing) -> Kept:
     """Get the retention periods for finished deliveries and the progress of purging."""
-    return Kept(caller.app.retention, caller.app.operations.retention())
+    return Kept(caller.app.retention, caller.app.operations.retention(actor=caller.actor))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,7 +76,8 @@ class Situation(Record):
 
 def show_overview(caller: Caller, given: Window) -> Situation:
     """Get a health overview: the most serious problem, the backlog and the affected destinations."""
-    found = Overview(caller.app.ledger).situation(duration_us(given.lately or "24h", "lately"), tenant=given.tenant)
+    tenant = lookup.only_tenant(caller.actor, given.tenant)
+    found = Overview(caller.app.ledger).situation(duration_us(given.lately or "24h", "lately"), tenant=tenant)
     states = (
         DestinationState(
             destination=one.destination,
@@ -100,72 +95,27 @@ def show_overview(caller: Caller, given: Window) -> Situation:
     return Situation(found.cause, found.due, found.oldest_due_us, found.running, tuple(states))
 
 
-def show_due(caller: Caller, given: Nothing) -> DueView:
-    """Get the amount of due work and the next due time. Cheap enough for an autoscaler to poll."""
-    return caller.app.operations.due()
-
-
-def list_workers(caller: Caller, given: Paged) -> Listed[ListedWorker]:
-    """List workers that have not shut down, newest first."""
-    return page_of(caller.app.operations.workers(), given, lambda one: f"{HIGHEST - one.started_at} {one.name}")
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Target:
-    """The target to explain. If no field is set, all work is explained."""
-
-    target: Annotated[str | None, says("Delivery ID, destination or tenant to explain. Omit for all work.")] = None
-    destination: Annotated[str | None, says("Name or ID of the destination to explain.")] = None
-    tenant: Annotated[str | None, says("Tenant to explain, or the owner of `destination`.")] = None
-    handler: Annotated[str | None, says("Handler to explain.")] = None
-    credential: Annotated[str | None, says("Credential scope whose destinations to explain.")] = None
-
-
-def explain(caller: Caller, given: Target) -> Because:
-    """Explain why a delivery, or the work of a destination, tenant or handler, is not progressing."""
-    return Insight(caller.app.ledger).why(
-        given.target,
-        destination=given.destination,
-        tenant=given.tenant,
-        handler=given.handler,
-        credential=given.credential,
-    )
-
-
-@dataclass(frozen=True, slots=True)
-class Lately:
-    """The time window for statistics."""
-
-    window: Annotated[Time, says("Time window from 1 minute to 6 hours, such as `5m` or `1h`.")] = "5m"
-
-
-def show_figures(caller: Caller, given: Lately) -> Figures:
-    """Get statistics on queue wait time, fairness between tenants, lock contention and limit usage."""
-    return Insight(caller.app.ledger).figures(duration_us(given.window or "5m", "window"))
-
-
-def list_envelopes(caller: Caller, given: Nothing) -> Envelopes:
-    """Count unfinished deliveries by handler, payload version and policy version, with their worker support."""
-    return caller.app.operations.envelopes()
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Subject:
     """A request for the timeline of an event, replay or destination."""
 
     subject: Annotated[str, says("Event, replay or destination ID (`evt_`, `rdr_`, `dst_`), or a destination name.")]
-    tenant: Annotated[str, says("Tenant that owns the destination, if `subject` is a name.")] = "default"
+    tenant: Annotated[str, says("Tenant that owns the subject. With `default`, an ID can belong to any tenant.")] = (
+        "default"
+    )
 
 
 def show_history(caller: Caller, given: Subject) -> Listed[TimelineEntry]:
     """Get the timeline of an event, destination or replay, oldest first."""
-    history, subject = History(caller.app.ledger), given.subject
+    history, subject, tenant = caller.app.history, given.subject, given.tenant
+    actor = caller.actor if tenant == "default" else caller.actor.within(tenant)
     if subject.startswith("evt_"):
-        return Listed(history.event(subject))
+        return Listed(history.event(subject, actor=actor))
     if subject.startswith("rdr_"):
-        return Listed(history.redrive(subject))
-    found = caller.app.destinations.get(subject, tenant=given.tenant).destination_id
-    return Listed(sorted([*history.destination(found), *history.deaths(found)], key=lambda each: each.at))
+        return Listed(history.redrive(subject, actor=actor))
+    destination_id = caller.app.destinations.get(subject, actor=actor).destination_id
+    entries = [*history.destination(destination_id, actor=actor), *history.deaths(destination_id, actor=actor)]
+    return Listed(sorted(entries, key=lambda entry: entry.at))
 
 
 def examine(caller: Caller, given: Nothing) -> Diagnosis:
@@ -191,20 +141,15 @@ class Changes:
 def list_changes(caller: Caller, given: Changes) -> Listed[Change]:
     """List audit log entries, newest first."""
     filters = AuditFilter(given.actor, given.action, given.target, given.text, given.source, given.since, given.until)
-    page = caller.app.audit.list(filters, after=given.after, limit=given.limit)
+    page = caller.app.audit.list(filters, after=given.after, limit=given.limit, actor=caller.actor)
     return Listed(page.items, page.next)
 
 
 ROUTES: Final = (
-    Row("GET", "/overview", show_overview, Role.VIEWER),
-    Row("GET", "/status", show_status, Role.VIEWER),
-    Row("GET", "/status/due", show_due, Role.VIEWER),
-    Row("GET", "/retention", show_retention, Role.VIEWER),
-    Row("GET", "/workers", list_workers, Role.VIEWER),
-    Row("GET", "/envelopes", list_envelopes, Role.VIEWER),
-    Row("GET", "/why", explain, Role.VIEWER),
-    Row("GET", "/figures", show_figures, Role.VIEWER),
-    Row("GET", "/history", show_history, Role.VIEWER),
+    serve("GET", "/overview", show_overview, Insight.failing),
+    serve("GET", "/retention", show_retention, Operations.retention),
+    serve("GET", "/history", show_history, History.destination),
     Row("GET", "/doctor", examine, Role.VIEWER),
+    # Closed to restricted callers even for their own objects, because entry numbers reveal other tenants' activity.
     Row("GET", "/audit", list_changes, Role.VIEWER),
 )

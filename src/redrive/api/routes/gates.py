@@ -7,20 +7,21 @@ from collections.abc import Callable
 from dataclasses import dataclass, fields
 from typing import Annotated, Final, TypeVar
 
-from redrive.api.authorization import AnyGate, Caller, OwnGate, Whose, seen
+from redrive.api.authorization import AnyGate, Caller, OwnGate, Whose
 from redrive.api.requests import Kind, one_of, says
 from redrive.api.responses import Listed
-from redrive.api.route import Row
+from redrive.api.route import serve
 from redrive.api.routes.pagination import Nothing, Paged, Reason, WhyNot, check_match, page_of
 from redrive.api.routes.work import Time
-from redrive.domain.actor import Role
 from redrive.domain.gates import Gate, GateKind, Limit, WhenFull
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput, NotFound
 from redrive.insight.why import Insight
 from redrive.ledger.limits.gates import GateView
-from redrive.ledger.limits.pauses import gate_of
 from redrive.ledger.records import PauseView, iso
+from redrive.operations.limits import Limits
+from redrive.operations.naming import Naming
+from redrive.operations.pausing import Pausing
 
 T = TypeVar("T")
 _NUMBERS: Final = {kind.label: int(kind) for kind in GateKind}
@@ -42,7 +43,7 @@ class Pauses(Paged):
 
 def list_pauses(caller: Caller, given: Pauses) -> Listed[PauseView]:
     """List active pauses."""
-    found = seen(caller, given.tenant, list(caller.app.operations.pausing.board().pauses), gate_of)
+    found = caller.app.operations.pausing.board(tenant=given.tenant, actor=caller.actor).pauses
     return page_of(found, given, lambda one: f"{iso(one.paused_at)} {one.kind} {one.name}")
 
 
@@ -114,7 +115,7 @@ def count_in_doubt(caller: Caller, given: Behind) -> InDoubt:
 
 def _known(caller: Caller, gate: Gate) -> Gate:
     """Resolve a scope. Raises :class:`NotFound` for an unknown name, since pausing it would have no effect."""
-    meant = caller.app.operations.naming.meant(gate)
+    meant = caller.app.operations.naming.meant(gate, actor=caller.actor)
     if not meant.seen[0]:
         close = None if meant.near is None else f"did you mean {meant.near}?"
         raise NotFound(f"unknown {gate}", param="gate.name", hint=close)
@@ -124,7 +125,7 @@ def _known(caller: Caller, gate: Gate) -> Gate:
 def _at(caller: Caller, gate: Gate, act: Callable[[Gate], T]) -> T:
     """Call ``act`` on each scope that the name may refer to, until one does not raise :class:`NotFound`."""
     missing: list[NotFound] = []
-    for one in caller.app.operations.naming.meant(gate).gates:
+    for one in caller.app.operations.naming.meant(gate, actor=caller.actor).gates:
         try:
             return act(one)
         except NotFound as exc:
@@ -153,7 +154,7 @@ def _tagged(view: GateView) -> LimitedGate:
 
 def list_limits(caller: Caller, given: Paged) -> Listed[LimitedGate]:
     """List the scopes that have a limit, a block, a pause, or a circuit breaker that is not closed."""
-    found = map(_tagged, caller.app.limits.list())
+    found = map(_tagged, caller.app.limits.list(actor=caller.actor))
     return page_of(found, given, lambda one: f"{_NUMBERS[one.kind]} {one.name}")
 
 
@@ -161,7 +162,7 @@ def _limit(caller: Caller, gate: Gate) -> Limit | None:
     """Return the scope's current limit for comparison with If-Match, or None if the header is absent."""
     if caller.if_match is None:
         return None
-    return next((one.limit for one in caller.app.limits.list() if one.gate == gate), Limit())
+    return next((one.limit for one in caller.app.limits.list(actor=caller.actor) if one.gate == gate), Limit())
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,8 +176,8 @@ class ClosedGate:
 
 def list_closed_gates(caller: Caller, given: Nothing) -> Listed[ClosedGate]:
     """List the scopes that are blocked or whose circuit breaker has tripped, with explanations."""
-    found = caller.app.limits.list()
-    texts = Insight(caller.app.ledger).closed(found, caller.now)
+    found = caller.app.limits.list(actor=caller.actor)
+    texts = caller.app.insight.closed(found, caller.now, actor=caller.actor)
     return Listed([ClosedGate(view.kind, view.name, text) for view, text in zip(found, texts, strict=True) if text])
 
 
@@ -213,7 +214,7 @@ def set_limit(caller: Caller, given: NewLimit) -> LimitedGate:
                 param="without",
             )
         changes[name] = 1 if name == "weight" else None
-    gate = caller.app.operations.naming.meant(given.gate).gates[0]
+    gate = caller.app.operations.naming.meant(given.gate, actor=caller.actor).gates[0]
     seen = _limit(caller, gate)
     if seen is not None:
         check_match(caller, _etag(seen), "the limit")
@@ -268,13 +269,13 @@ def unblock(caller: Caller, given: Unblocking) -> Cleared:
 
 
 ROUTES: Final = (
-    Row("GET", "/pauses", list_pauses, Role.VIEWER, by_events=True),
-    Row("POST", "/pauses", pause, Role.OPERATOR),
-    Row("POST", "/pauses/resume", resume, Role.OPERATOR),
-    Row("POST", "/pauses/in-doubt", count_in_doubt, Role.VIEWER),
-    Row("GET", "/limits", list_limits, Role.VIEWER),
-    Row("GET", "/limits/closed", list_closed_gates, Role.VIEWER),
-    Row("POST", "/limits", set_limit, Role.OPERATOR, edits=True),
-    Row("POST", "/limits/clear", clear_limits, Role.OPERATOR, edits=True),
-    Row("POST", "/limits/unblock", unblock, Role.OPERATOR),
+    serve("GET", "/pauses", list_pauses, Pausing.board),
+    serve("POST", "/pauses", pause, Pausing.pause),
+    serve("POST", "/pauses/resume", resume, Pausing.resume),
+    serve("POST", "/pauses/in-doubt", count_in_doubt, Naming.meant),
+    serve("GET", "/limits", list_limits, Limits.list),
+    serve("GET", "/limits/closed", list_closed_gates, Insight.closed),
+    serve("POST", "/limits", set_limit, Limits.set, edits=True),
+    serve("POST", "/limits/clear", clear_limits, Limits.clear, edits=True),
+    serve("POST", "/limits/unblock", unblock, Limits.unblock),
 )

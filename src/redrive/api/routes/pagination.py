@@ -7,15 +7,12 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Annotated, Any, Final, TypeVar
 
-from redrive.api.authorization import Caller, EventType, RedriveId, Whose
+from redrive.api.authorization import Caller, RedriveId, Whose
 from redrive.api.errors import Changed
 from redrive.api.requests import Kind, read_text, says
 from redrive.api.responses import Listed
 from redrive.domain.instants import read_past
-from redrive.errors import InvalidInput
 from redrive.ledger.queries.criteria import (
-    NO_DESTINATION,
-    NOWHERE,
     PARAMETERS,
     DeadFilter,
     DeliveryFilter,
@@ -74,8 +71,8 @@ def check_match(caller: Caller, etag: str | None, what: str) -> None:
         )
 
 
-_AUTHORIZED: Final[dict[str, Any]] = {"event_type": EventType | None, "redrive": RedriveId | None}
-"""Filter parameters whose parsers check the caller's access."""
+_TYPES: Final[dict[str, Any]] = {"redrive": RedriveId | None}
+"""Filter parameters with a parser of their own."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,7 +89,7 @@ def with_filters(of: type[DeliveryFilter | DeadFilter]) -> Callable[[type[T]], t
         added = {}
         for one in PARAMETERS:
             if not hasattr(TenantFilter, one.name):
-                kind: Any = _AUTHORIZED.get(one.name, Past if one.kind is datetime else one.kind | None)
+                kind: Any = _TYPES.get(one.name, Past if one.kind is datetime else one.kind | None)
                 bounds = {"minimum": 0, "maximum": one.maximum} if one.kind is int else {}
                 added[one.name] = Annotated[kind, says(f"{one.describe(of)}.", **bounds)]
                 setattr(request, one.name, None)
@@ -109,28 +106,9 @@ class Which(TenantFilter):
 
 
 def common(caller: Caller, given: Which) -> dict[str, Any]:
-    """Return the filter arguments shared by deliveries and dead letters, limited to the caller's event types."""
-    types = caller.actor.event_types
-    values = {one.field: plain(getattr(given, one.name)) for one in PARAMETERS}
-    return {
-        **values,
-        "destination": _destination(caller, values["destination"], given.tenant),
-        "event_types": None if types is None else tuple(sorted(types)),
-    }
-
-
-def _destination(caller: Caller, name: str | None, tenant: str | None) -> str | None:
-    """Resolve a webhook destination's name to its ID. Job destination names are returned unchanged."""
-    if name == NOWHERE:
-        return NO_DESTINATION
-    if not name or name.startswith("dst_"):
-        return name
-    known = caller.app.operations.naming.destinations(caller.actor)
-    found = [one for one, (whose, called) in known.items() if called == name and tenant in (None, whose)]
-    if len(found) > 1:
-        raise InvalidInput(
-            "several tenants have a destination of that name",
-            param="destination",
-            hint="set tenant, or use the destination's ID",
-        )
-    return found[0] if found else name
+    """Return the filter arguments shared by deliveries and dead letters."""
+    values = {parameter.field: plain(getattr(given, parameter.name)) for parameter in PARAMETERS}
+    if name := values["destination"]:
+        naming = caller.app.operations.naming
+        values["destination"] = naming.destination_key(name, tenant=given.tenant, actor=caller.actor)
+    return values

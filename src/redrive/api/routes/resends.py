@@ -5,16 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Annotated, Final
 
-from redrive.api.authorization import Caller, DeliveryId, EventType
+from redrive.api.authorization import Caller, DeliveryId
 from redrive.api.requests import says
-from redrive.api.route import Row
+from redrive.api.route import serve
 from redrive.api.routes.pagination import Past, Reason, TenantFilter
-from redrive.api.routes.redrives import Attempts, Canary, Digest, HaltPercent, Pace, StartNow, previewed
-from redrive.domain.actor import Role
+from redrive.api.routes.redrives import Attempts, Canary, Digest, HaltPercent, Pace, StartNow, Unpaused, previewed
 from redrive.domain.recovery import ATTEMPTS
 from redrive.domain.release import CANARY, HALT_PERCENT
 from redrive.ledger.tables.redrives import RedriveView
-from redrive.recovery.plans import RATE, Pacing
+from redrive.recovery.plans import RATE, Pacing, Plans
 from redrive.recovery.preview import Survey
 from redrive.recovery.resend import FILTERS, Resend
 
@@ -25,7 +24,7 @@ class ResendSelection(TenantFilter):
 
     deliveries: Annotated[tuple[DeliveryId, ...], says("IDs of delivered webhooks.", minItems=1, maxItems=1000)] = ()
     destination: Annotated[str | None, says("Destination name or ID.")] = None
-    event_type: Annotated[EventType | None, says("Filter by event type.")] = None
+    event_type: Annotated[str | None, says("Filter by event type.")] = None
     event_id: Annotated[str | None, says("Filter by the event ID that the publisher supplied.")] = None
     since: Annotated[Past, says("Only events accepted at or after this timestamp, or an age such as `2h`.")] = None
     until: Annotated[Past, says("Only events accepted before this timestamp, or an age such as `2h`.")] = None
@@ -34,14 +33,22 @@ class ResendSelection(TenantFilter):
 
 def _selection(caller: Caller, given: ResendSelection) -> Resend:
     filters = {name: value for name in FILTERS if (value := getattr(given, name)) is not None}
-    if filters.keys() == {"tenant"} and (given.deliveries or not caller.names_tenant):
-        filters = {}  # the token's own tenant must not turn an empty request into a selection
+    if given.deliveries and given.tenant is not None:  # the IDs must belong to that tenant
+        caller.actor = caller.actor.within(filters.pop("tenant"))
     return Resend(deliveries=given.deliveries, backfill=given.backfill, **filters)
 
 
-def preview_resend(caller: Caller, given: ResendSelection) -> Survey:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResendPreview(ResendSelection):
+    """A request to preview a resend."""
+
+    unpaused: Unpaused = False
+
+
+def preview_resend(caller: Caller, given: ResendPreview) -> Survey:
     """Preview a resend or backfill without changing anything. Each group's `category` is an event type."""
-    return caller.app.plans.look(_selection(caller, given), actor=caller.actor)
+    chosen = _selection(caller, given)
+    return caller.app.plans.look(chosen, actor=caller.actor, unpaused=given.unpaused)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,6 +81,6 @@ def plan_resend(caller: Caller, given: NewResend) -> RedriveView:
 
 
 ROUTES: Final = (
-    Row("POST", "/resends/preview", preview_resend, Role.VIEWER),
-    Row("POST", "/resends", plan_resend, Role.OPERATOR),
+    serve("POST", "/resends/preview", preview_resend, Plans.look),
+    serve("POST", "/resends", plan_resend, Plans.create),
 )

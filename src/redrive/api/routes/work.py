@@ -279,6 +279,6 @@ def _with_index(exc: InvalidInput, given: Sequence[T], name: str, check: Callabl
 
 
 ROUTES: Final = (
-    Row("POST", "/events", publish_events, Role.OPERATOR),
-    Row("POST", "/jobs", enqueue_jobs, Role.OPERATOR),
+    Row("POST", "/events", publish_events, Role.OPERATOR, by_events=True),
+    Row("POST", "/jobs", enqueue_jobs, Role.OPERATOR, by_tenants=True),
 )

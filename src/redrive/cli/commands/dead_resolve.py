@@ -17,6 +17,7 @@ from redrive.cli.output import plural
 from redrive.cli.session import Session
 from redrive.cli.values import read_event
 from redrive.domain.payload import parse_json_bytes
+from redrive.domain.text import tenants_text
 
 if TYPE_CHECKING:
     from redrive.recovery.dead_letters import Seen
@@ -53,6 +54,8 @@ def _preview(session: Session, options: dict[str, Any], deliveries: list[str] | 
         for (destination, category), count in _counts(session, chosen).most_common():
             to = names.get(destination, destination) or "jobs"
             session.out.tell(f"{to}: {plural(count, 'dead letter')} ({category})")
+        if seen.tenants:
+            session.out.tell(tenants_text(seen.tenants))
     return chosen, seen
 
 
@@ -131,7 +134,7 @@ def correct(
     delivery's destination.
     """
     check_reason(reason)
-    app = session.app_or_client()
+    app = session.backend()
     dead_one = session.operations.show(delivery)
     body: Any = read_event(payload, app.max_payload_bytes, dead_one.content_type)
     if dead_one.event_type is None:

@@ -278,7 +278,9 @@ def cancel(session: Session, delivery: Id, reason: Reason, yes: Yes = False) -> 
     operations = session.operations
     check_reason(reason)
     view = operations.show(delivery)
-    session.out.confirm(f"cancel {view.id} ({_what(view)}, {view.disposition})? It cannot be undone.", yes=yes)
+    session.out.confirm(
+        f"cancel {view.id} ({_what(view)} of tenant {view.tenant}, {view.disposition})? It cannot be undone.", yes=yes
+    )
     done = operations.cancel(delivery, reason=reason, actor=session.actor)
     if not session.out.is_table:
         session.out.document({"delivery": view.id, "cancelled": done, "requested": True})

@@ -84,7 +84,7 @@ def change(
     Example: redrive destination change orders --max-attempts 10 --total-timeout 20s
     """
     registry = session.backend().destinations
-    current = registry.get(name, tenant=session.tenant)
+    current = registry.get(name)
     if not clear and not any(value not in (None, []) for value in options.values()):
         raise InvalidInput("nothing to change", hint="see: redrive destination change --help")
     settings = described(current.settings, options, clear)
@@ -93,7 +93,7 @@ def change(
         if ref is not None:
             settings = described(settings, {"secrets": [ref]})
         made = registry.change(
-            current.destination_id, settings, tenant=session.tenant, actor=session.actor, reason=reason
+            current.destination_id, settings, actor=session.actor, reason=reason, current=current.settings
         )
     _print(session, made, f"changed {made.name}")
     if made.settings.url != current.settings.url:
@@ -106,10 +106,10 @@ def change(
 
 def list_(
     session: Session,
-    every: Annotated[bool, typer.Option("--all-tenants", help="List the destinations of all tenants")] = False,
     removed: Annotated[bool, typer.Option("--removed", help="List the removed destinations instead")] = False,
 ) -> int | None:
-    """List the tenant's destinations."""
+    """List the tenant's destinations, or those of all tenants with --all-tenants."""
+    every = session.all_tenants
     found = session.backend().destinations.list(tenant=None if every else session.tenant, removed=removed)
     board = session.operations.pausing.board()
     paused = {item.destination_id for item in found if board.over(WEBHOOK, item.destination_id, item.tenant)}
@@ -141,7 +141,7 @@ def list_(
 
 def show(session: Session, name: Name) -> int | None:
     """Show a destination's settings. The URL path is hidden because it may contain a token."""
-    found = session.backend().destinations.get(name, tenant=session.tenant)
+    found = session.backend().destinations.get(name)
     if not session.out.is_table:
         pauses = [pause.as_dict() for pause in _paused(session, found)]
         closed = _closed(session, found)
@@ -216,7 +216,7 @@ def probe(session: Session, name: Name, reason: WhyNot = None) -> int | None:
     Example: redrive destination test orders
     """
     registry = session.backend().destinations
-    found = registry.get(name, tenant=session.tenant)
+    found = registry.get(name)
     tried = registry.test(found.destination_id, tenant=found.tenant, actor=session.actor, reason=reason)
     if not session.out.is_table:
         session.out.document({"destination": found.name, **tried.as_dict()})
@@ -244,7 +244,7 @@ def _verdict(name: str, tried: Tried) -> str:
 def enable(session: Session, name: Name, reason: WhyNot = None) -> int | None:
     """Enable a destination and release its held deliveries."""
     registry = session.backend().destinations
-    found = registry.get(name, tenant=session.tenant)
+    found = registry.get(name)
     with session.out.progress("releasing") as progress:
         count = registry.enable(
             found.destination_id, tenant=found.tenant, actor=session.actor, progress=progress, reason=reason
@@ -262,7 +262,7 @@ def disable(session: Session, name: Name, reason: Reason, yes: Yes = False) -> i
     Held deliveries use no attempts, but still expire at their maximum age.
     """
     registry = session.backend().destinations
-    found = registry.get(name, tenant=session.tenant)
+    found = registry.get(name)
     check_reason(reason)
     session.out.confirm(f"disable {found.name} and hold its pending deliveries?", yes=yes)
     with session.out.progress("holding") as progress:
@@ -294,18 +294,19 @@ def remove(
     Example: redrive destination remove orders --reason 'customer left'
     """
     registry, out = session.backend().destinations, session.out
-    found = registry.get(name, tenant=session.tenant)
+    found = registry.get(name)
     affected = registry.preview_removal(found.destination_id, actor=session.actor)
     if out.is_table:
         out.line(
-            f"removing {found.name} cancels {affected.waiting:,} waiting and {affected.running:,} running deliveries"
+            f"removing {found.name} of tenant {found.tenant} cancels {affected.waiting:,} waiting and "
+            f"{affected.running:,} running deliveries"
         )
     if reason is not None:
         check_reason(reason)
         out.confirm(f"remove {found.name} permanently?", yes=yes)
         affected = registry.remove(found.destination_id, reason=reason, actor=session.actor)
     if not out.is_table:
-        out.document({**affected.as_dict(), "removed": found.removed or reason is not None})
+        out.document({**affected.as_dict(), "tenant": found.tenant, "removed": found.removed or reason is not None})
     elif reason is None:
         out.note("preview only; pass --reason to remove the destination")
     else:
@@ -347,7 +348,7 @@ def rotate_secret(
         raise InvalidInput("pass exactly one of --secret and --generate-secret", param="secret")
     registry = session.backend().destinations
     overlap_us = duration_us(overlap, "overlap")
-    found = registry.get(name, tenant=session.tenant)
+    found = registry.get(name)
     with new_secret(session, generate) as ref:
         made = registry.rotate_secret(
             found.destination_id,

@@ -121,7 +121,7 @@ def enqueue(
         _refuse_look_alike(session, identity, "key", lambda one: delivery_identity(handler, session.tenant, one))
     elif key_json is not None:
         identity = _key_of(key_json, "key_json")
-    app = session.app_or_client(handlers=not allow_unknown)
+    app = session.backend(handlers=not allow_unknown)
     limit = app.max_payload_bytes
     body = app.rejections.count_error(lambda: parse_json_bytes(as_utf8(read_payload(payload, limit)), unique_keys=True))
     own = app.job_handlers.get(handler)
@@ -288,7 +288,7 @@ def publish(
     elif event_id is not None:
         identity = event_id
         _refuse_look_alike(session, identity, "event_id", lambda one: event_identity(session.tenant, one))
-    app = session.app_or_client()
+    app = session.backend()
     body = app.rejections.count_error(lambda: read_event(payload, app.max_payload_bytes, content_type))
     if identity is not UNIQUE:
         body = _as_published(session, identity, body, content_type)

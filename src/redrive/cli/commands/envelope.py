@@ -75,4 +75,4 @@ def _spare(view: Envelopes) -> list[str]:
     ]
 
 
-command(group, "list")(list_)
+command(group, "list", ledger_wide=True)(list_)

@@ -189,4 +189,4 @@ def _closed(item: GateView) -> str:
 command(group, "set", settings=("actor",), options=GATE)(set_)
 command(group, "clear", settings=("actor",), options=GATE)(clear)
 command(group, "unblock", settings=("actor",), options=GATE)(unblock)
-command(group, "list")(list_)
+command(group, "list", ledger_wide=True)(list_)

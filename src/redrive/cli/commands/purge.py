@@ -10,6 +10,7 @@ from redrive.cli.command import WhyNot, command
 from redrive.cli.output import plural
 from redrive.cli.session import Session
 from redrive.errors import InvalidInput
+from redrive.ledger.limits import gate_names
 from redrive.ledger.tables.retention import ENDED, Purged
 
 DryRun = Annotated[
@@ -45,6 +46,8 @@ def purge(session: Session, dry_run: DryRun = False, limit: Limit = None, reason
             param="retention",
             hint='for example, in redrive.toml: [retention] with delivered = "90d"',
         )
+    if not dry_run:
+        session.refuse_other_tenants("purge", lambda: session.app().ledger.read_sync(gate_names.tenants))
     done = session.app().operations.purge(rules, actor=session.actor, limit=limit, dry_run=dry_run, reason=reason)
     if not session.out.is_table:
         session.out.document({**done.as_dict(), "rules": rules.as_dict()})

@@ -18,6 +18,7 @@ from redrive.domain.effect import AMBIGUITY_TEXT, Ambiguity, Verdict
 from redrive.domain.gates import Rate
 from redrive.domain.recovery import ATTEMPTS, MAX_GENERATIONS, LeftOut
 from redrive.domain.release import CANARY, HALT_PERCENT, State
+from redrive.domain.text import tenants_text
 from redrive.errors import InvalidInput
 from redrive.ledger.records import span
 
@@ -173,6 +174,7 @@ def show_survey(session: Session, found: Survey, how: Pacing) -> None:
             for group in found.groups
         ]
         out.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
+        out.line(tenants_text(found.tenants))
     if found.selected and found.oldest_at is not None:
         takes = span(round(found.selected * 1e6 / how.rate.per_second))
         out.line(
@@ -219,6 +221,7 @@ def show_resend(session: Session, preview: Mapping[str, Any], rate: Rate, *, bac
     counts = ("MATCHING", "EXCLUDED", "TO SEND")
     if rows:
         out.table(("DESTINATION", "EVENT TYPE", *counts), rows, right=counts)
+        out.line(tenants_text(preview["tenants"]))
     takes = span(round(count * 1e6 / rate.per_second))
     out.line(
         f"{plural(count, 'event')} to send; at {rate} that takes {takes}" if count else "nothing to send", style="bold"

@@ -74,11 +74,10 @@ def _rehearse(session: Session) -> Report:
 
 def _send_twice(session: Session, name: str, *, yes: bool) -> Report:
     from redrive.rehearsal.deduplication import send_twice
-    from redrive.webhooks.destinations import Destinations
     from redrive.webhooks.url import parse_url
 
     app = session.app()
-    destination = Destinations(app.ledger, app.address_policy).get(name, tenant=session.tenant)
+    destination = app.destinations.get(name, actor=session.actor)
     origin = parse_url(destination.settings.url).origin
     session.out.confirm(f"Send one redrive.test event twice to {destination.name} at {origin}?", yes=yes)
     session.status = 1

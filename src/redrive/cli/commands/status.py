@@ -36,7 +36,7 @@ _ORDER = ("waiting", "leased", "delivered", "no_op", "dead", "cancelled")
 
 def register(app: typer.Typer) -> None:
     """Add this module's command to the top-level ``redrive`` command group."""
-    command(app, "status", settings=("retention",))(status)
+    command(app, "status", settings=("retention",), ledger_wide=True)(status)
 
 
 def status(session: Session, due: Due = False, fail: Fail = False) -> int | None:
@@ -68,7 +68,7 @@ def status(session: Session, due: Due = False, fail: Fail = False) -> int | None
         explained, healthy = f"queue {troubled.summary}", False
     exit_status = 5 if fail and not healthy else 0
     if not session.out.is_table:
-        rules = session.app_or_client().retention
+        rules = session.backend().retention
         shown = {"rules": None if rules is None else rules.as_dict(), **kept.as_dict()}
         listed = {"queues": [queue.as_dict() for queue in queues]} if queues else {}
         session.out.document({**view.as_dict(), "retention": shown, **listed, "explanation": explained})
@@ -113,7 +113,7 @@ def _due(session: Session, view: DueView) -> None:
 
 
 def _retention(session: Session, view: StatusView, kept: RetentionView) -> list[tuple[str, Any]]:
-    rules = session.app_or_client().retention
+    rules = session.backend().retention
     if rules is None or rules.shortest is None:
         return []
     text = str(rules)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import heapq
 from dataclasses import replace
+from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -89,6 +90,7 @@ def run(session: Session, policy: Policy, at: At = None, no_counts: NoCounts = F
     Example: redrive sweep run notes
     """
     sweeps, moment = _sweeps(session), None if at is None else read_instant(at, "at")
+    _refuse_other_tenants(session, policy, moment)
     counted = session.out.is_table and not no_counts and not any(one.stops for one in sweeps.check(policy))
     impact = sweeps.impact(policy, moment) if counted else None
     made = sweeps.run(policy, moment, actor=session.actor)
@@ -102,9 +104,16 @@ def run(session: Session, policy: Policy, at: At = None, no_counts: NoCounts = F
     return 0
 
 
+def _refuse_other_tenants(session: Session, policy: str, at: datetime | None = None) -> None:
+    session.refuse_other_tenants(
+        f"a sweep of {policy}", lambda: (due.tenant for due in _sweeps(session).plan(policy, at) if due.removable)
+    )
+
+
 def confirm(session: Session, sweep: Sweep, reason: Reason) -> int | None:
     """Allow a sweep that exceeds max_share to delete its rows. Recorded in the audit log."""
     check_reason(reason)
+    _refuse_other_tenants(session, sweep.partition(":")[0])
     _print_summary(session, _sweeps(session).confirm(sweep, reason=reason, actor=session.actor))
     return 0
 
@@ -241,6 +250,7 @@ def cancel(session: Session, sweep: Sweep, reason: Reason) -> int | None:
 
 def resume(session: Session, sweep: Sweep, reason: WhyNot = None) -> int | None:
     """Resume a sweep that was cancelled, or interrupted while starting."""
+    _refuse_other_tenants(session, sweep.partition(":")[0])
     view = _sweeps(session).resume(sweep, reason=reason, actor=session.actor)
     _print_summary(session, view)
     return UNCONFIRMED if view.awaits_confirmation else 0

@@ -40,7 +40,7 @@ def timeline(session: Session, subject: Subject) -> int | None:
     elif subject.startswith("rdr_"):
         entries = history.redrive(subject)
     else:
-        found = session.backend().destinations.get(subject, tenant=session.tenant).destination_id
+        found = session.backend().destinations.get(subject).destination_id
         entries = sorted([*history.destination(found), *history.deaths(found)], key=lambda each: each.at)
     if not session.out.is_table:
         session.out.records(entry.as_dict() for entry in entries)

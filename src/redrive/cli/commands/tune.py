@@ -100,7 +100,7 @@ def tune(
         )
     if html is not None:
         report.prepare(html)
-    out, ledger = session.out, session.app().ledger
+    out, ledger, tenant = session.out, session.app().ledger, tenant or session.selected_tenant
     filters = DeliveryFilter(destination=destination_id(session, destination, tenant), handler=handler, tenant=tenant)
     selection = Selection(filters.destination, handler, tenant, read_past(since, session.now(), "since") or 0)
     with out.progress("reading deliveries") as progress:

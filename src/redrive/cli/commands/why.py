@@ -60,7 +60,7 @@ Credential = Annotated[
 def register(app: typer.Typer) -> None:
     """Add this module's commands to the top-level ``redrive`` command group."""
     command(app, "why")(why)
-    command(app, "figures")(figures)
+    command(app, "figures", ledger_wide=True)(figures)
 
 
 def why(
@@ -81,7 +81,9 @@ def why(
         from redrive.bridge.why import why_with_queues
 
         app = session.app()
-        because = why_with_queues(app.ledger, app.queues, target, destination=destination, handler=handler)
+        because = why_with_queues(
+            app.ledger, app.queues, target, destination=destination, handler=handler, actor=session.actor
+        )
     else:
         because = session.backend().insight.why(
             target, destination=destination, tenant=tenant, handler=handler, credential=credential

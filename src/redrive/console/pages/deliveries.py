@@ -287,8 +287,7 @@ def _dead(visit: Visit, after: str | None) -> tuple[Sequence[Line], str | None]:
 
 def _by_key(visit: Visit, q: str) -> Sequence[DeliveryView]:
     """Find deliveries in any state by event ID or idempotency key."""
-    found = visit.app.operations.named(q, None if visit.tenant is None else [visit.tenant])
-    return [one for one in found if visit.actor.may_publish(one.event_type)]
+    return visit.app.operations.named(q, None if visit.tenant is None else [visit.tenant], actor=visit.actor)
 
 
 def _in_tab(visit: Visit, one: DeliveryView, state: str) -> bool:

@@ -15,7 +15,7 @@ def listed(visit: Visit) -> Response:
     if visit.given("all") is None:
         groups, more = Glance(visit.app.ledger, visit.actor).errors(chosen)
     else:
-        groups, more = list(visit.app.operations.dead_errors(chosen)), False
+        groups, more = list(visit.app.operations.dead_errors(chosen, actor=visit.actor)), False
     return visit.page(
         "errors.html",
         "deliveries",

@@ -12,12 +12,12 @@ from redrive.console.request_context import Visit
 from redrive.domain.gates import Gate, GateKind, Limit
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.values import check_reason, duration_us
-from redrive.errors import ConfigError, Conflict, InvalidInput, NotFound
+from redrive.errors import ConfigError, Conflict, InvalidInput
 from redrive.ledger.limits.gates import GateView
 from redrive.ledger.times import span
 from redrive.webhooks.destinations import Destination
-from redrive.webhooks.privileged_settings import may_set_all, permit_settings
-from redrive.webhooks.settings import DestinationSettings, SigningSecret
+from redrive.webhooks.privileged_settings import may_set_all
+from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url
 
 _TIMES: Final = {"max_age": "Max age", "base": "Initial backoff", "cap": "Max backoff"}
@@ -29,11 +29,9 @@ _CONFLICT_HINT: Final = (
 
 def requested_destination(visit: Visit) -> Destination:
     """Return the requested destination. Raises :class:`NotFound` if it is unknown or another tenant's."""
-    one = str(visit.request.path_params["id"])
-    if one not in visit.destinations:
-        raise NotFound(f"there is no destination {one}", param="id")
-    visit.about(visit.destinations[one][0])
-    return visit.app.destinations.get(one)
+    destination = visit.app.destinations.get(str(visit.request.path_params["id"]), actor=visit.actor)
+    visit.about(destination.tenant)
+    return destination
 
 
 def show(visit: Visit) -> Response:
@@ -123,7 +121,6 @@ def change(visit: Visit) -> Response:
 
 
 def _save(visit: Visit, found: Destination, made: DestinationSettings) -> None:
-    permit_settings(visit.actor, found.settings, made)
     reason = visit.form.get("reason", "")
     check_reason(reason)
     visit.app.destinations.change(
@@ -173,7 +170,6 @@ def rotate(visit: Visit) -> Response:
         visit.form.get("secret", "").strip(),
         visit.form.get("reason", ""),
     )
-    permit_settings(visit.actor, found.settings, replace(found.settings, secrets=(SigningSecret(ref),)))
     check_reason(reason)
     visit.app.destinations.rotate_secret(
         found.destination_id,

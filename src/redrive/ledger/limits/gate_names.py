@@ -14,7 +14,7 @@ from typing import Final
 
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
-from redrive.errors import InvalidInput, NotFound
+from redrive.errors import NotFound
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tx import Tx
@@ -79,35 +79,6 @@ def called(tx: Tx, gate: Gate) -> str:
     return Names(tx).gate(gate)
 
 
-def destination(tx: Tx, name: str, tenant: str | None) -> list[Gate]:
-    """Return the scopes that a destination name or ID can refer to: the webhook destination, then the job destination.
-
-    Raises :class:`InvalidInput` if several tenants use the name, and :class:`NotFound` for an unknown ID or a name that
-    ``tenant`` does not have.
-    """
-    found = [row for row in registry.listed(tx, tenant) if name in (row.destination_id, row.name)]
-    if len(found) > 1:
-        whose = ", ".join(row.tenant for row in found)
-        raise InvalidInput(
-            f"tenants {whose} each have a destination {name!r}",
-            param="destination",
-            hint="add --tenant or use the destination's ID; for a job destination with this name, add --as-is",
-        )
-    if not found and (tenant is not None or name.startswith("dst_")):
-        whose = "there is" if tenant is None else f"tenant {tenant!r} has"
-        meant = near(tx, Gate(GateKind.DESTINATION, name), tenant)
-        raise NotFound(
-            f"{whose} no destination {name!r}",
-            param="destination",
-            hint=(f"did you mean {meant}? " if meant else "")
-            + "to see all destinations, run: redrive destination list",
-        )
-    gates = [Gate(GateKind.DESTINATION, row.destination_id) for row in found]
-    if tenant is None and not name.startswith("dst_"):
-        gates.append(Gate(GateKind.DESTINATION, name))
-    return gates
-
-
 def unknown(tx: Tx, *, destination: str | None, handler: str | None, tenant: str | None) -> NotFound | None:
     """Explain an empty search result: return an error for the first unknown name, with a spelling suggestion.
 
@@ -134,6 +105,11 @@ def seen(tx: Tx, gate: Gate) -> bool:
     if tx.rows(sql("gate_seen"), (int(gate.kind), gate.name))[0][0]:
         return True
     return gate.kind is GateKind.HANDLER and gate.name in _waiting_handlers(tx)
+
+
+def tenants(tx: Tx) -> list[str]:
+    """Return the names of the tenants that the ledger knows, including at most 10,000 taken from deliveries."""
+    return [row[0] for row in tx.rows(sql("gate_names"), (int(GateKind.TENANT),))]
 
 
 def _waiting_handlers(tx: Tx) -> set[str]:

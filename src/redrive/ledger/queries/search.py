@@ -14,7 +14,7 @@ import sqlalchemy as sa
 
 from redrive.domain.delivery import DeadLetterState
 from redrive.domain.gates import GateKind
-from redrive.domain.identity import from_text, to_text
+from redrive.domain.identity import from_text, is_id, to_text
 from redrive.errors import InvalidInput
 from redrive.ledger.queries.ambiguity import judged
 from redrive.ledger.queries.builder import beside, bounded_statement, delivery_statement, unindexed
@@ -332,16 +332,23 @@ def _died_between(tx: Tx, when: tuple[int | None, int | None], keys: tuple[int |
 
 def seqs(tx: Tx, deliveries: Sequence[str]) -> list[int]:
     """Resolve delivery IDs to seqs. Raises :class:`~redrive.errors.NotFound` for an unknown ID."""
+    resolved = []
+    for text, seq in known_seqs(tx, deliveries).items():
+        if seq is None:
+            raise missing(text)
+        resolved.append(seq)
+    return resolved
+
+
+def known_seqs(tx: Tx, deliveries: Sequence[str]) -> dict[str, int | None]:
+    """Map each distinct delivery ID to its seq, or to None if it is unknown."""
     named = {from_text("dlv", text.strip()): text for text in deliveries}
-    wanted, found = list(named), dict[bytes, int]()
+    wanted, by_id = list(named), dict[bytes, int]()
     for first in range(0, len(wanted), MAX_PAGE):
         some = identity.c.delivery_id.in_(wanted[first : first + MAX_PAGE])
         rows = tx.rows(*compiled(tx, sa.select(identity.c.delivery_id, identity.c.seq).where(some)))
-        found.update((bytes(raw), seq) for raw, seq in rows)
-    for raw, text in named.items():
-        if raw not in found:
-            raise missing(text)
-    return [found[raw] for raw in named]
+        by_id.update((bytes(raw), seq) for raw, seq in rows)
+    return {text: by_id.get(raw) for raw, text in named.items()}
 
 
 def _with_event(tx: Tx, filters: DeadFilter) -> tuple[sa.FromClause, Any, Any]:
@@ -440,7 +447,9 @@ def audit_statement(
 
 
 def _targets(tx: Tx, name: str) -> list[str]:
-    """Return all audit targets that a name can refer to."""
+    """Return all audit targets that a name can refer to. An ID never matches an object that is named after it."""
+    if is_id(name):
+        return [name, f"{GateKind.DESTINATION.label} {name}"] if name.startswith("dst_") else [name]
     called = sa.select(destination.c.destination_id).where(destination.c.name == name)
     names = [name, *(row[0] for row in tx.rows(*compiled(tx, called)))]
     kinds = [kind.label for kind in GateKind if kind is not GateKind.ALL]

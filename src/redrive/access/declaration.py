@@ -1,0 +1,145 @@
+"""The declaration of an operation: who may call it, and where the REST API serves it.
+
+Declare an operation once, on its service method::
+
+    @operation(Role.OPERATOR, "cancel sweeps", endpoint=post("/sweeps/{sweep}/cancel", "cancel_sweep"))
+    def cancel(self, sweep: str, *, reason: str, actor: str = "library") -> SweepView: ...
+
+The decorator authorizes every call, whichever interface makes it. The API derives the route and its OpenAPI description
+from the signature and docstring, and ``cancel = remote(Sweeps.cancel)`` derives the client's method.
+
+An operation is closed to restricted actors unless it declares a :class:`Partition`. It must then resolve every ID, name
+and filter through :mod:`redrive.access.lookup`.
+"""
+
+from __future__ import annotations
+
+import enum
+import functools
+import inspect
+import re
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Any, Final, ParamSpec, TypeVar
+
+from redrive.domain.actor import Actor, Role, permit
+from redrive.errors import Forbidden
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+
+class Partition(enum.IntEnum):
+    """The finest division of the ledger to which an operation can confine itself."""
+
+    NONE = 0
+    """The operation covers the whole ledger, so only unrestricted actors may call it."""
+    TENANT = 1
+    """Actors that are restricted to some tenants may call it."""
+    EVENT_TYPE = 2
+    """Actors that are restricted to some tenants, some event types or both may call it."""
+
+
+BY_TENANT: Final = Partition.TENANT
+BY_EVENT_TYPE: Final = Partition.EVENT_TYPE
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """The REST route of a method whose arguments and result need no conversion of their own.
+
+    Attributes:
+        method: HTTP method.
+        path: Path below ``/api/v1``. Its placeholders stand for the method's first arguments, in order.
+        name: OpenAPI operation ID.
+        wrapper: For a result that is neither a record nor a list of records, the schema and property that contain it,
+            such as ``Cancelled.cancelled``.
+        idempotent_with: Optional argument that makes a POST request safe to repeat.
+        page_key: Function that returns an item's unique sort key. The API then splits the result into pages.
+    """
+
+    method: str
+    path: str
+    name: str
+    wrapper: str | None = None
+    idempotent_with: str | None = None
+    page_key: Callable[[Any], str] | None = None
+
+
+get: Final = functools.partial(Endpoint, "GET")
+post: Final = functools.partial(Endpoint, "POST")
+
+
+@dataclass(frozen=True, slots=True)
+class Operation:
+    """The access that an operation requires. ``action`` completes the sentence "a viewer cannot ..."."""
+
+    role: Role
+    action: str
+    partition: Partition = Partition.NONE
+    endpoint: Endpoint | None = None
+
+    def authorize(self, actor: str | None) -> None:
+        """Raise :class:`Forbidden` unless the actor may call the operation. A plain name has full access."""
+        if not isinstance(actor, Actor):
+            return
+        permit(actor, self.role, self.action)
+        for kind, allowed, needed in (
+            ("tenants", actor.tenants, BY_TENANT),
+            ("event types", actor.event_types, BY_EVENT_TYPE),
+        ):
+            if allowed is not None and self.partition < needed:
+                raise Forbidden(
+                    f"access to all {kind} is required to {self.action}; {actor} is limited to "
+                    + ", ".join(sorted(allowed)),
+                    param="actor",
+                )
+
+
+def operation(
+    role: Role, action: str, partition: Partition = Partition.NONE, endpoint: Endpoint | None = None
+) -> Callable[[Callable[P, R]], Callable[P, R]]:
+    """Return a decorator that declares a service method as an operation, and authorizes its ``actor`` argument."""
+    declaration = Operation(role, action, partition, endpoint)
+
+    def decorate(method: Callable[P, R]) -> Callable[P, R]:
+        position = list(inspect.signature(method).parameters).index("actor")
+
+        @functools.wraps(method)
+        def authorized(*args: P.args, **kwargs: P.kwargs) -> R:
+            actor: Any = args[position] if position < len(args) else kwargs.get("actor")
+            declaration.authorize(actor)
+            return method(*args, **kwargs)
+
+        vars(authorized)["operation"] = declaration
+        return authorized
+
+    return decorate
+
+
+def declaration_of(method: Callable[..., Any]) -> Operation:
+    """Return the declaration of a method that was decorated with :func:`operation`."""
+    declaration: Operation = vars(method)["operation"]
+    return declaration
+
+
+def operations_of(service: type) -> Iterator[Callable[..., Any]]:
+    """Yield the declared methods of a service class, in source order."""
+    return (member for member in vars(service).values() if isinstance(getattr(member, "operation", None), Operation))
+
+
+def request_fields(method: Callable[..., Any]) -> dict[str, inspect.Parameter]:
+    """Map the names of a derived route's parameters to the method's parameters.
+
+    ``actor`` and callbacks are not sent. A duration such as ``window_us`` is sent as text, under the name ``window``.
+    """
+    endpoint = declaration_of(method).endpoint
+    assert endpoint is not None
+    _, *parameters = inspect.signature(method).parameters.values()
+    placeholders = re.findall(r"{(\w+)}", endpoint.path)
+    names = [*placeholders, *(parameter.name.removesuffix("_us") for parameter in parameters[len(placeholders) :])]
+    return {
+        name: parameter
+        for name, parameter in zip(names, parameters, strict=True)
+        if name != "actor" and not parameter.annotation.startswith("Callable")
+    }

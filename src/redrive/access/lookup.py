@@ -1,0 +1,291 @@
+"""Resolution of IDs, names and filters within an actor's scope. Every operation finds its objects here.
+
+An object outside the scope raises the same :class:`NotFound` as one that does not exist. Naming a tenant or event type
+outside the scope raises :class:`Forbidden`, whether or not it exists.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from typing import Final, TypeVar
+
+from redrive.domain.actor import DEFAULT_TENANT, Actor, event_types_of, is_confined, sees, sees_all, tenants_of
+from redrive.domain.event_filter import EventFilter
+from redrive.domain.gates import Gate, GateKind
+from redrive.domain.identity import from_text, to_text
+from redrive.errors import Forbidden, InvalidInput, NotFound
+from redrive.ledger.limits import gate_names
+from redrive.ledger.queries import timeline
+from redrive.ledger.queries.criteria import NO_DESTINATION, NOWHERE, DeadFilter, DeliveryFilter
+from redrive.ledger.statements import sql, steady
+from redrive.ledger.tables import destinations, redrives
+from redrive.ledger.tables.destinations import DestinationRow
+from redrive.ledger.tables.redrives import RedriveView
+from redrive.ledger.tx import Tx, int_array
+
+Filters = TypeVar("Filters", DeadFilter, DeliveryFilter)
+LISTED: Final = 100
+"""Maximum number of tenants, and of event types, that a replay plan records."""
+_BATCH_SIZE: Final = 1000
+
+
+# Tenants and event types
+
+
+def tenants(actor: str, tenant: str | None = None) -> frozenset[str] | None:
+    """Return the tenants that a call covers: ``tenant`` if it is set, or else the actor's. None means all."""
+    if tenant is None or tenant is DEFAULT_TENANT:
+        return tenants_of(actor)
+    if isinstance(actor, Actor):
+        actor.check_tenant(tenant)
+    return frozenset({tenant})
+
+
+def only_tenant(actor: str, tenant: str | None = None) -> str | None:
+    """Return the one tenant that a call covers, or None for all. Raises :class:`InvalidInput` if it covers several."""
+    covered = tenants(actor, tenant)
+    if covered is not None and len(covered) != 1:
+        raise InvalidInput(
+            "tenant is required because you have access to several tenants",
+            param="tenant",
+            hint=f"one of: {', '.join(sorted(covered))}",
+        )
+    return None if covered is None else min(covered)
+
+
+def owner(actor: str, tenant: str) -> str:
+    """Return the tenant of a new object: ``tenant`` if it was passed, the actor's only tenant, or ``default``."""
+    covered = tenants(actor, tenant)
+    if covered is None or "default" in covered:
+        return "default"
+    return only_tenant(actor, tenant) or "default"
+
+
+def event_type(actor: str, name: str) -> str:
+    """Return an event type or pattern. Raises :class:`Forbidden` if it is outside the actor's event types."""
+    patterns = event_types_of(actor)
+    if (
+        patterns is None
+        or name in patterns
+        or ("*" not in name and isinstance(actor, Actor) and actor.may_publish(name))
+    ):
+        return name
+    raise Forbidden(f"{actor} may only access these event types: {', '.join(patterns)}", param="event_type")
+
+
+# Deliveries and events
+
+
+def delivery(tx: Tx, actor: str, delivery_id: str) -> int:
+    """Resolve a delivery ID to its seq."""
+    seq = timeline.find(tx, delivery_id)
+    if is_confined(actor) and not _visible_seqs(tx, actor, None, [seq]):
+        raise timeline.missing(delivery_id)
+    return seq
+
+
+def deliveries(tx: Tx, actor: str, delivery_ids: Sequence[str], tenant: str | None = None) -> list[int]:
+    """Resolve delivery IDs to seqs, without duplicates. With ``tenant``, they must all belong to that tenant."""
+    from redrive.ledger.queries import search  # importing SQLAlchemy doubles CLI startup time
+
+    seqs = search.known_seqs(tx, delivery_ids)
+    known = [seq for seq in seqs.values() if seq is not None]
+    visible = _visible_seqs(tx, actor, tenant, known) if tenant is not None or is_confined(actor) else set(known)
+    for delivery_id, seq in seqs.items():
+        if seq not in visible:
+            raise timeline.missing(delivery_id)
+    return known
+
+
+def _visible_seqs(tx: Tx, actor: str, tenant: str | None, seqs: Sequence[int]) -> set[int]:
+    """Filter deliveries by scope. One that ledger retention has deleted has no known tenant, so it is left out."""
+    steady(tx)
+    covered, patterns = tenants(actor, tenant), event_types_of(actor)
+    return {
+        seq
+        for first in range(0, len(seqs), _BATCH_SIZE)
+        for seq, its_tenant, its_type in tx.rows(
+            sql("delivery_owners"), (int_array(tx, seqs[first : first + _BATCH_SIZE]),)
+        )
+        if (covered is None or its_tenant in covered) and (patterns is None or sees(actor, its_tenant, its_type))
+    }
+
+
+def cursor(tx: Tx, actor: str, after: str | None) -> str | None:
+    """Return a search cursor. One that names a delivery outside the scope is rejected like any invalid cursor."""
+    if after is None or sees_all(actor):
+        return after
+    with contextlib.suppress(InvalidInput, NotFound):
+        seq = timeline.find(tx, after.partition(".")[0])
+        if not tx.rows(sql("stands"), (seq,)) or _visible_seqs(tx, actor, None, [seq]):
+            return after
+    raise InvalidInput("invalid cursor for this search", param="after", hint="pass the previous page's next value")
+
+
+def event(tx: Tx, actor: str, event_id: str) -> bytes:
+    """Resolve an ``evt_`` ID to its stored form."""
+    raw = from_text("evt", event_id.strip())
+    if not any(sees(actor, *row) for row in tx.rows(sql("event_owner"), (raw,))):
+        raise NotFound(f"no event {event_id} on this ledger", param="id", hint="see: redrive delivery list")
+    return raw
+
+
+def search_filters(tx: Tx, actor: str, filters: Filters) -> Filters:
+    """Confine the filters of a list or count to the actor's scope. An actor with several tenants must name one."""
+    only_tenant(actor, filters.tenant)
+    return narrow(tx, actor, filters)
+
+
+def narrow(tx: Tx, actor: str, filters: Filters) -> Filters:
+    """Confine filters to the actor's scope, and resolve the IDs and names in them.
+
+    If the actor has several tenants and the filters name none, the result still matches every tenant. Then check each
+    match with :func:`~redrive.domain.actor.sees`.
+    """
+    covered = tenants(actor, filters.tenant)
+    tenant = min(covered) if covered is not None and len(covered) == 1 else None
+    for name in (filters.event_type, *(filters.event_types or ())):
+        if name is not None:
+            event_type(actor, name)
+    if filters.redrive is not None and not sees_all(actor):
+        replay(tx, actor, filters.redrive)
+    if isinstance(filters, DeadFilter) and filters.deliveries and is_confined(actor):
+        deliveries(tx, actor, filters.deliveries, filters.tenant)
+    destination = filters.destination
+    if destination and not gate_names.seen(tx, Gate(GateKind.DESTINATION, destination)):
+        destination = destination_key(tx, actor, destination, tenant)
+    patterns = event_types_of(actor) if filters.event_types is None else filters.event_types
+    return replace(filters, tenant=tenant, event_types=patterns, destination=destination)
+
+
+# Destinations
+
+
+def visible_destinations(tx: Tx, actor: str, tenant: str | None = None) -> list[DestinationRow]:
+    """List the destinations in scope, including removed ones, ordered by tenant and name."""
+    covered = tenants(actor, tenant)
+    names: Sequence[str | None] = [None] if covered is None else sorted(covered)
+    return _subscribers(tx, actor, [row for name in names for row in destinations.listed(tx, name)])
+
+
+def find_destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -> DestinationRow | None:
+    """Return the destination in scope with this ID, or else with this name. Return None if there is none.
+
+    If ``tenant`` is None, a name is searched in all of the actor's tenants, and raises :class:`InvalidInput` if several
+    use it. If it is ``DEFAULT_TENANT``, a name is searched only in the actor's only tenant, or else in ``default``.
+    """
+    covered = tenants(actor, tenant)
+    with contextlib.suppress(InvalidInput):  # not an ID
+        row = destinations.find(tx, to_text("dst", from_text("dst", name)))
+        if row is not None and (covered is None or row.tenant in covered) and _subscribers(tx, actor, [row]):
+            return row
+    if tenant is DEFAULT_TENANT and (covered is None or len(covered) != 1):
+        covered = frozenset({"default"}) & (covered or {"default"})
+    rows = _subscribers(tx, actor, _named(tx, name, covered))
+    if len(rows) > 1:
+        owners = sorted(row.tenant for row in rows)
+        raise InvalidInput(
+            f"tenants {', '.join(owners[:10])}{' and others' * (len(owners) > 10)} each have a destination {name!r}",
+            param="tenant",
+            hint="add --tenant, or use the destination's ID",
+        )
+    return rows[0] if rows else None
+
+
+def destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -> DestinationRow:
+    """Resolve a destination's ID or name like :func:`find_destination`, or raise :class:`NotFound`."""
+    row = find_destination(tx, actor, name, tenant)
+    if row is not None:
+        return row
+    covered = tenants(actor, tenant)
+    searched = min(covered) if covered is not None and len(covered) == 1 else None
+    if searched is None and tenant is DEFAULT_TENANT and not name.startswith("dst_"):
+        searched = owner(actor, tenant)
+    may_suggest = event_types_of(actor) is None and (searched is not None or covered is None)
+    similar = gate_names.near(tx, Gate(GateKind.DESTINATION, name), searched) if may_suggest else None
+    raise NotFound(
+        f"there is no destination {name!r}" if searched is None else f"tenant {searched!r} has no destination {name!r}",
+        param="name" if tenant is not None else "destination",
+        hint=(f"did you mean {similar}? " if similar else "")
+        + "to see all destinations, run: redrive destination list",
+    )
+
+
+def destination_key(tx: Tx, actor: str, name: str, tenant: str | None = None) -> str:
+    """Convert a filter's destination to its stored form: a webhook destination's ID, or a job destination's name."""
+    if name == NOWHERE:
+        return NO_DESTINATION
+    row = find_destination(tx, actor, name, tenant) if name else None
+    return name if row is None else row.destination_id
+
+
+def _named(tx: Tx, name: str, covered: Collection[str] | None) -> list[DestinationRow]:
+    if covered is None:
+        return [DestinationRow._make(row) for row in tx.rows(sql("destinations_named"), (name,))]
+    return [row for tenant in covered if (row := destinations.find_named(tx, tenant, name)) is not None]
+
+
+def _subscribers(tx: Tx, actor: str, rows: list[DestinationRow]) -> list[DestinationRow]:
+    """Keep the destinations that subscribe to any of the actor's event types."""
+    patterns = event_types_of(actor)
+    if patterns is None or not rows:
+        return rows
+    allowed = [EventFilter.parse(text) for text in patterns]
+    overlaps: dict[str, bool] = {}
+    for destination_id, text in tx.rows(sql("subscriptions")):
+        overlaps[destination_id] = overlaps.get(destination_id) or any(map(EventFilter.parse(text).overlaps, allowed))
+    return [row for row in rows if overlaps.get(row.destination_id, True)]  # no subscriptions means all events
+
+
+# Limit scopes
+
+
+def gate(tx: Tx, actor: str, scope: Gate) -> Gate:
+    """Return a limit scope that the actor may control. Restricted actors control only their tenants' own scopes."""
+    if scope.kind is GateKind.DESTINATION and is_confined(actor):
+        is_job_destination = sees_all(actor) and destinations.find(tx, scope.name) is None
+        return scope if is_job_destination else Gate(scope.kind, destination(tx, actor, scope.name).destination_id)
+    if scope.kind is GateKind.TENANT:
+        tenants(actor, scope.name)
+    elif not sees_all(actor):
+        raise Forbidden(f"{actor} cannot control {scope}, which all tenants share", param="gate")
+    return scope
+
+
+# Replays
+
+
+def replay(tx: Tx, actor: str, redrive_id: str, *, lock: bool = False) -> RedriveView:
+    """Return a replay whose deliveries are all in scope. With ``lock``, lock it until the transaction ends."""
+    view = redrives.locked(tx, redrive_id) if lock else redrives.found(tx, redrive_id)
+    if not sees_replay(actor, view):
+        raise redrives.missing(redrive_id)
+    return view
+
+
+def sees_replay(actor: str, view: RedriveView) -> bool:
+    """Return whether every delivery of a replay is in the actor's scope."""
+    return covers(actor, view.shown.get("tenants", ()), view.shown.get("event_types", ()))
+
+
+def covers(actor: str, owners: Sequence[str], types: Sequence[str]) -> bool:
+    """Return whether the tenants and event types that a preview lists are all in the actor's scope."""
+    if not is_confined(actor):
+        return True
+    is_truncated = (tenants_of(actor) is not None and len(owners) >= LISTED) or (
+        event_types_of(actor) is not None and len(types) >= LISTED
+    )
+    if is_truncated or not owners:  # plans of early releases do not record their tenants
+        return False
+    return all(sees(actor, tenant, name or None) for tenant in owners for name in types or [""])
+
+
+def shares_replay(actor: str, view: RedriveView) -> bool:
+    """Return whether a replay may include deliveries in the actor's scope, even if it includes others too."""
+    owners, types = view.shown.get("tenants", ()), view.shown.get("event_types", [""])
+    covered = tenants_of(actor)
+    return (covered is None or len(owners) >= LISTED or not covered.isdisjoint(owners)) and (
+        not isinstance(actor, Actor) or len(types) >= LISTED or any(actor.may_publish(name or None) for name in types)
+    )

@@ -1,0 +1,154 @@
+"""Routes derived from the signatures and docstrings of service methods that declare an endpoint.
+
+A route that must convert its arguments or result is written by hand in ``routes/`` instead. Where a docstring's
+wording does not suit HTTP, ``descriptions.toml`` replaces it.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import MISSING, field, make_dataclass
+from operator import attrgetter
+from typing import Annotated, Any, Final, get_args, get_origin, get_type_hints
+
+from redrive.access.declaration import Endpoint, declaration_of, operations_of, request_fields
+from redrive.api.authorization import Caller, DeliveryId, DestinationName, DestinationOwner, RedriveId
+from redrive.api.descriptions import wording
+from redrive.api.errors import once
+from redrive.api.requests import says
+from redrive.api.responses import Listed
+from redrive.api.route import Row, serve
+from redrive.api.routes.pagination import Nothing, Paged, Reason, WhyNot, page_of
+from redrive.api.routes.redrives import Pace
+from redrive.api.routes.work import Time
+from redrive.cleanup.sweeps import Sweeps
+from redrive.domain.actor import DEFAULT_TENANT
+from redrive.domain.gates import Rate
+from redrive.domain.units import MINUTE
+from redrive.domain.values import duration_us
+from redrive.insight.why import Insight
+from redrive.operations.audit import Audit
+from redrive.operations.history import History
+from redrive.operations.limits import Limits
+from redrive.operations.naming import Naming
+from redrive.operations.operator_api import Operations
+from redrive.operations.pausing import Pausing
+from redrive.recovery.bulk import Bulk
+from redrive.recovery.dead_letters import Letters
+from redrive.recovery.plans import Plans
+from redrive.recovery.releases import Releases
+from redrive.scheduling.schedules import Schedules
+from redrive.webhooks.destinations import Destinations
+
+SERVICES: Final[Mapping[str, type]] = {
+    "audit": Audit,
+    "bulk": Bulk,
+    "destinations": Destinations,
+    "history": History,
+    "insight": Insight,
+    "letters": Letters,
+    "limits": Limits,
+    "operations": Operations,
+    "operations.naming": Naming,
+    "operations.pausing": Pausing,
+    "plans": Plans,
+    "releases": Releases,
+    "schedules": Schedules,
+    "sweeps": Sweeps,
+}
+"""The services that the API exposes, by their attribute path on ``Redrive`` and on ``Client``."""
+_PLACEHOLDERS: Final[Mapping[str, Any]] = {"delivery": DeliveryId, "destination": DestinationName, "redrive": RedriveId}
+_BY_TYPE: Final[Mapping[Any, Any]] = {Rate: Pace, Rate | None: Pace | None}
+
+
+def derived_routes() -> Iterator[Row]:
+    """Yield a route for each service method that declares an endpoint."""
+    for attribute, service in SERVICES.items():
+        for method in operations_of(service):
+            if (endpoint := declaration_of(method).endpoint) is not None:
+                yield serve(endpoint.method, endpoint.path, _view(attribute, method, endpoint), method)
+
+
+def _view(attribute: str, method: Callable[..., Any], endpoint: Endpoint) -> Callable[[Caller, Any], Any]:
+    """Build a view function that forwards a request to the method."""
+    parameters, service_of = request_fields(method), attrgetter(attribute)
+    result_type = get_type_hints(method)["return"]
+    response = _response_type(result_type, endpoint)
+
+    def view(caller: Caller, given: Any) -> Any:
+        arguments = {}
+        for name, parameter in parameters.items():
+            value = getattr(given, name)
+            if parameter.name.endswith("_us"):
+                value = parameter.default if value is None else duration_us(value, name)
+            arguments[parameter.name] = value
+        with once(repeatable=endpoint.idempotent_with is None or arguments[endpoint.idempotent_with] is not None):
+            result = method(service_of(caller.app), **arguments, actor=caller.actor)
+        if endpoint.page_key is not None:
+            return page_of(result, given, endpoint.page_key)
+        return result if response is None else (get_origin(response) or response)(result)
+
+    view.__name__ = endpoint.name
+    view.__doc__ = wording(endpoint.name) or _description(method)
+    view.__annotations__ = {
+        "given": _request_type(method, endpoint),
+        "return": response or result_type,
+    }
+    return view
+
+
+def _request_type(method: Callable[..., Any], endpoint: Endpoint) -> type:
+    """Build the dataclass of a route's parameters."""
+    hints, descriptions = get_type_hints(method), _argument_descriptions(method)
+    specs = []
+    for name, parameter in request_fields(method).items():
+        hint, default = hints[parameter.name], MISSING if parameter.default is parameter.empty else parameter.default
+        if f"{{{name}}}" in endpoint.path:
+            hint = _PLACEHOLDERS.get(name, hint)
+        elif name == "reason":
+            hint = Reason if hint is str else WhyNot
+        elif default is DEFAULT_TENANT:
+            hint, default = DestinationOwner, MISSING
+        else:
+            hint = _BY_TYPE.get(hint, hint)
+            if parameter.name.endswith("_us"):
+                hint, default = Time, _duration_text(default)
+            if parameter.name in descriptions:
+                hint = Annotated[hint, says(descriptions[parameter.name])]
+        specs.append((name, hint, field(default=default)))
+    base = Nothing if endpoint.page_key is None else Paged
+    return make_dataclass(endpoint.name, specs, bases=(base,), frozen=True, kw_only=True)
+
+
+def _duration_text(default: Any) -> Any:
+    if not isinstance(default, int):
+        return default
+    return f"{default}us" if default % MINUTE else f"{default // MINUTE}m"
+
+
+def _response_type(hint: Any, endpoint: Endpoint) -> Any:
+    """Return the class that contains a method's result in the response, or None if the result is the response."""
+    if endpoint.wrapper is not None:
+        schema, _, name = endpoint.wrapper.partition(".")
+        text = wording(schema) or f"The response of {endpoint.name}."
+        return make_dataclass(schema, [(name, hint)], namespace={"__doc__": text})
+    origin = get_origin(hint)
+    return Listed[get_args(hint)[0]] if origin in (Sequence, list) else None  # type: ignore[misc]
+
+
+def _description(method: Callable[..., Any]) -> str:
+    """Return the text of a docstring that precedes its sections, as Markdown."""
+    return _markdown(re.split(r"^\w+:\n", inspect.getdoc(method) or "", maxsplit=1, flags=re.MULTILINE)[0].strip())
+
+
+def _argument_descriptions(method: Callable[..., Any]) -> dict[str, str]:
+    """Return the entries of a docstring's ``Args`` section, by name."""
+    section = re.search(r"^Args:\n((?:    .*\n?)+)", inspect.getdoc(method) or "", re.MULTILINE)
+    entries = re.findall(r"^    (\w+): (.*(?:\n {8}.*)*)", section[1] if section else "", re.MULTILINE)
+    return {name: _markdown(" ".join(text.split())) for name, text in entries}
+
+
+def _markdown(text: str) -> str:
+    return re.sub(r":\w+:`(?:~[\w.]+\.)?", "`", text).replace("``", "`")

@@ -1,0 +1,33 @@
+"""Passes a command's actor to every operation that it calls, so that no command can ignore the tenant setting."""
+
+from __future__ import annotations
+
+import functools
+import inspect
+from typing import Any, TypeVar, cast
+
+from redrive.domain.actor import Actor
+
+T = TypeVar("T")
+
+
+def bind(backend: T, actor: Actor) -> T:
+    """Return a view of an application or client in which ``actor`` is the default of every ``actor`` argument."""
+    return cast("T", _Bound(backend, actor))
+
+
+class _Bound:
+    def __init__(self, target: object, actor: Actor) -> None:
+        self._target = target
+        self._actor = actor
+
+    def __getattr__(self, name: str) -> Any:
+        value = getattr(self._target, name)
+        if inspect.ismethod(value):
+            return functools.partial(value, actor=self._actor) if _takes_actor(value) else value
+        is_service = any(_takes_actor(member) for member in vars(type(value)).values() if inspect.isfunction(member))
+        return _Bound(value, self._actor) if is_service else value
+
+
+def _takes_actor(function: Any) -> bool:
+    return "actor" in inspect.signature(function).parameters
