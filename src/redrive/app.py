@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from redrive.config.limits import configured
+from redrive.domain.identity import is_id
 from redrive.domain.recovery_rules import RecoveryRules
-from redrive.ledger.base import Publish
+from redrive.ledger.base import Accept, Publish
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.producer.job_spec import JobSpec
 from redrive.producer.producer import MIB
@@ -137,6 +139,15 @@ class Redrive(TaskRegistry, QueueRegistry):
         if self._cleaning is not None:
             self._cleaning.close()
         super().close()
+
+    def _job_order(self, specs: Iterable[JobSpec], allow_unknown: bool, connection: Any) -> Accept:
+        order = super()._job_order(specs, allow_unknown, connection)
+        # A job's failures count against its destination, so a tenant's job must not name another tenant's webhook.
+        webhooks = {(job.destination, job.tenant) for job in order.items if job.destination.startswith("dst_")}
+        for destination, tenant in webhooks:
+            if tenant != "default" and is_id(destination):
+                self.rejections.count_error(partial(self.destinations.get, destination, tenant=tenant))
+        return order
 
     def _event_order(self, events: Iterable[Event], connection: Any) -> Publish:
         order = super()._event_order(events, connection)

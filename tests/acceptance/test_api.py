@@ -309,10 +309,10 @@ def test_who_has_to_approve_is_changed_only_as_it_was_looked_at(desk: Desk) -> N
     second = put("500", first)
     late = put("600", first)
     assert (late.status_code, late.json()["error"]["code"]) == (412, "changed")
-    assert ada.get("/redrives/rules") == {"approve_over": 500}
+    assert ada.get("/redrives/rules")["approve_over"] == 500
     with pytest.raises(Conflict, match="changed"):  # who was quicker than the look before
         desk.night.app.plans.approve_over(9, reason="careful", seen=RecoveryRules(approve_over=2))
-    assert put("never", second.headers["etag"]).json() == {"approve_over": None}
+    assert put("never", second.headers["etag"]).json()["approve_over"] is None
 
 
 def test_every_list_goes_on_where_the_page_before_has_ended(desk: Desk, monkeypatch: pytest.MonkeyPatch) -> None:

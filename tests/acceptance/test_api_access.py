@@ -45,7 +45,7 @@ VALUES: Final[Mapping[str, Any]] = {
     "since": "2026-08-21T02:00Z",
     "until": "2026-08-21T03:00Z",
     "secret": "env:SECRET",
-    "subject": "hooks",
+    "subject": "acme-hooks",
     "event_type": "order.paid",
     "schema": {"type": "object"},
     "approve_over": "500",
@@ -93,7 +93,8 @@ def test_every_route_takes_its_role_and_keeps_others_out(desk: Desk) -> None:
         for by, limits in LIMITS.items():
             person = desk.person(f"{role.label} of {by}", role, **limits)
             for row in routes():
-                refused = role < row.role or not is_open(row, by)
+                # A tenant's token is refused any schedule but its own, whether or not it exists.
+                refused = role < row.role or not is_open(row, by) or (by != "all" and "schedule" in row.in_path)
                 status = ask(person, row, {}).status_code
                 if (status == 403) is not refused or status in (401, 405, 500):
                     wrong.append(f"{row.method} {row.path}, {role.label} of {by}: {status}")
@@ -168,7 +169,10 @@ def test_who_sees_some_work_cannot_see_count_or_infer_the_rest(desk: Desk, by: s
     looks = [row for row in routes() if row.method == "GET" and is_open(row, by)]
 
     def seen(person: Person) -> dict[str, str]:
-        found = {row.name: ask(person, row, {name: own[name] for name in row.in_path}) for row in looks}
+        found = {
+            row.name: ask(person, row, {"subject": own["destination"]} | {name: own[name] for name in row.in_path})
+            for row in looks
+        }
         found["preview"] = person.ask("POST", "/redrives/preview", json={"tenant": None, "category": "http_5xx"})
         assert {answer.status_code for answer in found.values()} == {200}
         return {name: answer.text for name, answer in found.items()}
@@ -246,7 +250,7 @@ def test_no_number_tells_how_much_others_had_in_between(tmp_path: Path) -> None:
             ada = desk.person("ada", Role.ADMIN, ["acme"])
             plan = ada.post("/redrives", deliveries=dead, reason="well again")["id"]
             ids = {"delivery": dead[0], "destination": made.ids["acme-hooks"], "redrive": plan}
-            looks = [row for row in routes() if row.method == "GET" and row.fields.of_tenants]
+            looks = [row for row in routes() if row.method == "GET" and row.of_tenants]
             answers = [ask(ada, row, {name: ids[name] for name in row.in_path}).text for row in looks]
             paged = [row for row in looks if "limit" in row.fields.shapes]
             answers += [ask(ada, row, {**{name: ids[name] for name in row.in_path}, "limit": 1}).text for row in paged]

@@ -137,7 +137,7 @@ def test_roles_and_tenants_hold_wherever_something_is_changed(desk: Desk) -> Non
     ]
     for act in tries:
         for who in (looks, others, events):
-            with pytest.raises(Forbidden):
+            with pytest.raises(Forbidden if who is looks else (Forbidden, NotFound)):
                 act(who)
     assert desk.ask("SELECT count(*) FROM @audit") == before
     mine = Actor("cleo", Role.OPERATOR, "api", frozenset({"acme"}))
@@ -203,8 +203,9 @@ def test_who_has_some_event_types_finds_counts_and_brings_back_their_work_alone(
         found = operations.search(DeliveryFilter(event_types=chosen.split())).items
         assert sorted(str(one.event_type) for one in found) == wanted
     ada = Actor("ada", Role.APPROVER, "api", None, frozenset({"order.**"}))
-    with pytest.raises(Forbidden, match="includes event types"):
-        plans.create(Selection(), reason="mended", actor=ada)
+    assert plans.look(Selection(), actor=ada).event_types == ("order.refund.partial", "order.paid")
+    with pytest.raises(Forbidden):
+        plans.look(Selection(DeadFilter(event_type="invoice.sent")), actor=ada)
     own = Selection(DeadFilter(event_types=("order.**",)))
     mine = plans.create(own, reason="mended", actor=ada)
     assert (mine.selected, plans.diff(mine.id, actor=ada).new) == (2, 0)

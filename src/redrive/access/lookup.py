@@ -139,7 +139,7 @@ def search_filters(tx: Tx, actor: str, filters: Filters) -> Filters:
 
 
 def narrow(tx: Tx, actor: str, filters: Filters) -> Filters:
-    """Confine filters to the actor's scope, and resolve the IDs and names in them.
+    """Confine filters to the actor's scope, and check the delivery and replay IDs in them.
 
     If the actor has several tenants and the filters name none, the result still matches every tenant. Then check each
     match with :func:`~redrive.domain.actor.sees`.
@@ -153,11 +153,8 @@ def narrow(tx: Tx, actor: str, filters: Filters) -> Filters:
         replay(tx, actor, filters.redrive)
     if isinstance(filters, DeadFilter) and filters.deliveries and is_confined(actor):
         deliveries(tx, actor, filters.deliveries, filters.tenant)
-    destination = filters.destination
-    if destination and not gate_names.seen(tx, Gate(GateKind.DESTINATION, destination)):
-        destination = destination_key(tx, actor, destination, tenant)
     patterns = event_types_of(actor) if filters.event_types is None else filters.event_types
-    return replace(filters, tenant=tenant, event_types=patterns, destination=destination)
+    return replace(filters, tenant=tenant, event_types=patterns)
 
 
 # Destinations

@@ -48,6 +48,10 @@ class Caller:
         """Ledger time, in microseconds."""
         return self.app.ledger.estimate()
 
+    def unaliased(self, tenant: str | None) -> str | None:
+        """Return a destination's tenant, or None if ``default`` stands for the token's only tenant."""
+        return None if tenant == "default" and len(self.actor.tenants or ()) == 1 else tenant
+
     def restrict(self, value: Any) -> None:
         """Apply the ``restrict`` parameter: an object, or its JSON text in a query string."""
         with contextlib.suppress(TypeError, ValueError, RecursionError):
@@ -95,8 +99,7 @@ def _owner(value: Any, where: str, caller: Caller) -> str:
 
 
 def _destination_owner(value: Any, where: str, caller: Caller) -> str:
-    is_alias = value == "default" and len(caller.actor.tenants or ()) == 1
-    return DEFAULT_TENANT if value is None or is_alias else check_label(value, where)
+    return caller.unaliased(_tenant(value, where, caller)) or DEFAULT_TENANT
 
 
 _NAME: Final = {"type": "string", "minLength": 1, "maxLength": 200}

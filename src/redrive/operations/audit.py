@@ -11,7 +11,7 @@ from typing import Final
 
 from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, operation
-from redrive.domain.actor import Role, sees_all, tenants_of
+from redrive.domain.actor import Role, is_confined, tenants_of
 from redrive.domain.identity import is_id
 from redrive.errors import Forbidden
 from redrive.ledger.base import Ledger
@@ -68,10 +68,10 @@ class Audit:
         """
 
         def query(tx: Tx) -> Page[Change]:
-            if not sees_all(actor):
+            if is_confined(actor):
                 _check_target(tx, actor, (filters and filters.target) or "")
             page = search.search_audit(tx, filters or AuditFilter(), after, limit)
-            called = names.labels(tx, None if sees_all(actor) else tenants_of(actor))
+            called = names.labels(tx, tenants_of(actor))
             return Page([Change.of(entry, called) for entry in page.items], page.next)
 
         return self._ledger.read_sync(query)

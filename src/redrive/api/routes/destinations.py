@@ -34,7 +34,8 @@ def list_destinations(caller: Caller, given: DestinationQuery) -> Listed[Destina
 
     A token restricted to some event types sees only their subscribers, with `receiver_duplicates` set to 0.
     """
-    destinations = caller.app.destinations.list(tenant=given.tenant, removed=given.removed, actor=caller.actor)
+    tenant = caller.unaliased(given.tenant)
+    destinations = caller.app.destinations.list(tenant=tenant, removed=given.removed, actor=caller.actor)
     return page_of(destinations, given, lambda each: f"{each.tenant} {each.name} {each.destination_id}")
 
 

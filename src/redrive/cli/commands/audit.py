@@ -166,7 +166,7 @@ def checkpoint(session: Session) -> int | None:
     return 0
 
 
-command(group, "list", options=FILTERS)(list_)
+command(group, "list", options=FILTERS, ledger_wide=True)(list_)
 command(group, "export", options=FILTERS)(export)
 command(group, "verify")(verify)
 command(group, "checkpoint")(checkpoint)

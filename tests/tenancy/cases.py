@@ -1,0 +1,231 @@
+"""Arguments for every declared operation, built from one tenant's IDs and names."""
+
+import threading
+from dataclasses import replace
+from datetime import UTC, datetime
+from operator import attrgetter
+
+from tests.tenancy.world import dump
+
+from redrive.access.declaration import declaration_of, operations_of
+from redrive.api.derived import SERVICES
+from redrive.auth.tokens import Tokens
+from redrive.domain.actor import Role
+from redrive.domain.gates import Gate, GateKind, Rate
+from redrive.errors import RedriveError
+from redrive.ledger.queries.filters import AuditFilter, DeadFilter, DeliveryFilter
+from redrive.ledger.tables.retention import RetentionRules
+from redrive.recovery.preview import Selection
+from redrive.recovery.resend import Resend
+
+OPERATIONS = {
+    f"{attribute}.{method.__name__}": declaration_of(method)
+    for attribute, service in {**SERVICES, "tokens": Tokens}.items()
+    for method in operations_of(service)
+}
+"""Every declaration, by the method's attribute path on ``Redrive``."""
+PAST = datetime(2026, 8, 2, tzinfo=UTC)
+REASON = {"reason": "testing"}
+
+
+def cases(world, tenant):
+    """Map each operation to calls, as keyword arguments, that aim at ``tenant``. Destructive calls come last."""
+
+    def each(parameter, *values, **rest):
+        return [{parameter: value, **rest} for value in values]
+
+    def delivery(*ids, **rest):
+        return each("delivery_id", *(ids or (tenant.dead, tenant.delivered)), **rest)
+
+    def replay(**rest):
+        return each("redrive_id", tenant.planned, tenant.running, **rest)
+
+    def destination(**rest):
+        names = (tenant.destination, tenant.destination_name)
+        owners = ({}, {"tenant": tenant.name}, {"tenant": world.own.name})
+        return [{"name": name, **owner, **rest} for name in names for owner in owners]
+
+    def filters(kind):
+        values = {
+            "tenant": [tenant.name],
+            "destination": [tenant.destination, tenant.destination_name],
+            "event_key": [tenant.event_key],
+            "redrive": [tenant.running],
+        }
+        return [kind(**{field: value}) for field, options in values.items() for value in options]
+
+    def searches(kind):
+        cursor = tenant.dead if kind is DeliveryFilter else f"{tenant.dead}.0"
+        return [{}, *each("filters", *filters(kind)), {"after": cursor}]
+
+    def gate(**rest):
+        destinations = (Gate(GateKind.DESTINATION, name) for name in (tenant.destination, tenant.destination_name))
+        return each("gate", Gate(GateKind.TENANT, tenant.name), *destinations, **rest)
+
+    def schedule(**rest):
+        return each("name", tenant.schedule, **rest)
+
+    dead_filters = [*filters(DeadFilter), DeadFilter(deliveries=[tenant.dead])]
+    selections = [
+        *map(Selection, filters(DeadFilter)),
+        Selection(deliveries=(tenant.dead,)),
+        Selection(DeadFilter(tenant=world.own.name), (tenant.dead,)),
+    ]
+    resends = [
+        Resend(deliveries=(tenant.delivered,)),
+        Resend(tenant=tenant.name),
+        Resend(destination=tenant.destination),
+        Resend(destination=tenant.destination_name, backfill=True),
+        Resend(event_id=tenant.event_key),
+    ]
+    unfinished = [[tenant.waiting], *filters(DeliveryFilter)]
+    whole_ledger, policy, sweep = [{}], [{"policy": "notes"}], [{"sweep": world.sweep}]
+    ids = (tenant.destination, tenant.dead, tenant.planned)
+    return {
+        "audit.list": each("filters", None, *(AuditFilter(target=target) for target in (*ids, tenant.name))),
+        "audit.lately": [{"since": 0}],
+        "audit.export": whole_ledger,
+        "audit.checkpoint": whole_ledger,
+        "audit.verify": whole_ledger,
+        "history.event": each("event_id", tenant.event),
+        "history.destination": each("destination_id", tenant.destination),
+        "history.deaths": each("destination_id", tenant.destination),
+        "history.redrive": replay(),
+        "insight.why": each("target", tenant.dead, tenant.destination, tenant.destination_name),
+        "insight.explain": delivery(),
+        "insight.closed": [{"found": world.app.limits.list(), "now": world.night.desk.now}],
+        "insight.failing": whole_ledger,
+        "insight.figures": [{}, {"window_us": 600_000_000}],
+        "limits.list": whole_ledger,
+        "operations.search": searches(DeliveryFilter),
+        "operations.show": delivery(),
+        "operations.named": [*each("text", tenant.event, tenant.event_key), {"text": "E-1", "tenants": [tenant.name]}],
+        "operations.policy": delivery(),
+        "operations.attempts": delivery(),
+        "operations.timeline": delivery(),
+        "operations.payload": delivery(),
+        "operations.result": delivery(),
+        "operations.has_result": delivery(),
+        "operations.progress": delivery(),
+        "operations.payload_size": delivery(),
+        "operations.dead": searches(DeadFilter),
+        "operations.dead_counts": each("filters", None, *dead_filters),
+        "operations.dead_errors": each("filters", None, *dead_filters),
+        "operations.destination_names": whole_ledger,
+        "operations.status": whole_ledger,
+        "operations.due": whole_ledger,
+        "operations.workers": whole_ledger,
+        "operations.envelopes": whole_ledger,
+        "operations.retention": whole_ledger,
+        "operations.verify": whole_ledger,
+        "operations.naming.meant": [*gate(), *gate(tenant=tenant.name)],
+        "operations.naming.unknown": each("filters", DeadFilter(destination=f"{tenant.destination_name}x")),
+        "operations.naming.labels": whole_ledger,
+        "operations.naming.destinations": whole_ledger,
+        "operations.naming.destination_key": each("name", tenant.destination_name, tenant.destination),
+        "operations.pausing.in_doubt": gate(paused=True),
+        "operations.pausing.board": [{}, {"tenant": tenant.name}],
+        "destinations.get": destination(),
+        "destinations.list": [{}, {"tenant": tenant.name}],
+        "destinations.preview_removal": destination(),
+        "destinations.schemas": whole_ledger,
+        "plans.rules": whole_ledger,
+        "plans.look": [*each("selection", *selections, *resends), *each("selection", selections[0], unpaused=True)],
+        "plans.list": [{}, {"after": tenant.running}],
+        "plans.show": replay(),
+        "plans.items": replay(),
+        "plans.diff": replay(),
+        "releases.going_out": whole_ledger,
+        "releases.reasons": replay(),
+        "releases.obstacles": replay(),
+        "releases.canary": replay(),
+        "releases.watch": each("redrive_id", tenant.planned, stop=threading.Event(), wait_s=0, seen=lambda view: None),
+        "letters.look": each("selection", *selections),
+        "bulk.preview_retry": each("deliveries", *unfinished),
+        "bulk.preview_cancel": each("deliveries", *unfinished),
+        "schedules.list": whole_ledger,
+        "schedules.next": schedule(),
+        "schedules.timing": schedule(),
+        "sweeps.policy_names": whole_ledger,
+        "sweeps.suggest": [{"table": "note", "database": world.shop.url}],
+        "sweeps.check": [{}, *policy],
+        "sweeps.impact": policy,
+        "sweeps.plan": [*policy, {"policy": "notes", "after": "acme"}],
+        "sweeps.explain": policy,
+        "sweeps.forecast": policy,
+        "sweeps.show": sweep,
+        "sweeps.tenants": [*sweep, {"sweep": world.sweep, "after": "acme"}],
+        "sweeps.receipts": sweep,
+        "sweeps.verify": sweep,
+        "tokens.list": whole_ledger,
+        # Changes
+        "operations.pausing.resume": gate(**REASON),
+        "destinations.test": destination(),
+        "plans.create": each("selection", resends[0], *selections, *resends, **REASON),
+        "operations.pausing.pause": gate(**REASON),
+        "operations.pausing.release": delivery(tenant.held, **REASON),
+        "operations.pausing.hold": [*delivery(tenant.held, wait_s=1, **REASON), *delivery(tenant.held, **REASON)],
+        "limits.set": gate(rate="9/s"),
+        "limits.clear": gate(),
+        "limits.unblock": gate(**REASON),
+        "limits.apply": whole_ledger,
+        "plans.approve_over": [{"most": 5, **REASON}],
+        "plans.approve": replay(**REASON),
+        "releases.set_rate": replay(rate=Rate.parse("1/s"), **REASON),
+        "releases.halt": replay(**REASON),
+        "releases.resume": replay(attended=True, **REASON),
+        "releases.halt_all": [REASON],
+        "releases.end": each("redrive_id", tenant.running, **REASON),
+        "releases.start": each("redrive_id", tenant.running),
+        "plans.reject": replay(**REASON),
+        "letters.approve_discard": each("selection", *selections, **REASON),
+        "letters.correct": delivery(tenant.dead, payload={"fixed": True}, doubts_settled=True, **REASON),
+        "letters.discard": each("selection", *selections, **REASON),
+        "bulk.retry": each("deliveries", *unfinished, **REASON),
+        "operations.cancel": delivery(tenant.held, **REASON),
+        "bulk.cancel": each("deliveries", *unfinished, **REASON),
+        "schedules.run": schedule(at=PAST),
+        "schedules.backfill": schedule(since=PAST, until=PAST.replace(hour=3)),
+        "schedules.history": [*schedule(), *schedule(before=int(PAST.replace(hour=1).timestamp()) * 1_000_000)],
+        "schedules.pause": schedule(**REASON),
+        "schedules.resume": schedule(),
+        "schedules.remove": schedule(**REASON),
+        "sweeps.install": whole_ledger,
+        "sweeps.run": [{"policy": "notes", "at": PAST}],
+        "sweeps.latest": [{}, {"after": "notes:2026-08-02T00:00Z"}],
+        "sweeps.cancel": [{"sweep": world.sweep, **REASON}],
+        "sweeps.resume": sweep,
+        "sweeps.confirm": [{"sweep": world.sweep, **REASON}],
+        "tokens.create": [{"name": "bob", "role": Role.ADMIN, "tenants": [tenant.name]}],
+        "tokens.revoke": [{"token_id": "tok_unknown"}],
+        "operations.purge": [{"rules": RetentionRules.parse({"delivered": "1d"})}],
+        "operations.repair_clock": whole_ledger,
+        "destinations.set_schema": [{"event_type": "order.paid", "schema": {}, "current": None}] * 2,
+        "destinations.add": [
+            {"name": "new", "settings": replace(world.settings, allow_http=True), "tenant": tenant.name}
+        ],
+        "destinations.change": [
+            *destination(settings=replace(world.settings, event_types=("order.*",)), current=world.settings),
+            *destination(settings=replace(world.settings, excerpt=5)),
+        ],
+        "destinations.rotate_secret": destination(ref="env:TENANCY_TEST_SECRET", overlap_us=60_000_000),
+        "destinations.disable": destination(**REASON),
+        "destinations.enable": destination(),
+        "destinations.remove": destination(**REASON),
+    }
+
+
+def find(backend, name):
+    """Return an operation's method on an application or client, or None if the backend lacks it."""
+    try:
+        return attrgetter(name)(backend)
+    except AttributeError:
+        return None
+
+
+def attempt(method, arguments):
+    """Call a method. Return its exception, if any, and its result or error as text."""
+    try:
+        return None, dump(method(**arguments))
+    except RedriveError as exc:
+        return exc, dump([exc.code, exc.message, exc.hint])

@@ -1,0 +1,101 @@
+"""The client has the library's signatures, and gives the same results and errors."""
+
+import inspect
+import json
+import random
+import re
+from types import SimpleNamespace
+
+import pytest
+from tests.tenancy.cases import OPERATIONS, attempt, cases, find
+from tests.tenancy.world import anonymous
+from tests.tenancy.world import world as open_world
+
+from redrive import Redrive
+from redrive.client import Client
+from redrive.domain.actor import Actor, Role
+
+pytestmark = pytest.mark.promise("client-as-library")
+LOCAL_ONLY = {
+    *("audit.checkpoint", "audit.export", "audit.lately", "audit.verify", "limits.apply"),
+    *("operations.has_result", "operations.named", "operations.payload_size", "operations.policy"),
+    *("operations.purge", "operations.repair_clock", "operations.verify", "releases.canary", "releases.going_out"),
+    *("sweeps.explain", "sweeps.install", "sweeps.receipts", "sweeps.suggest"),
+    *("tokens.create", "tokens.list", "tokens.revoke"),
+}
+"""Operations that need direct database access."""
+RESOLVED_BY_THE_SERVER = {f"operations.naming.{name}" for name in ("meant", "unknown", "labels", "destination_key")}
+"""The client leaves names as they are, because the server resolves them in the request that uses them."""
+NOT_COMPARED = {"number", "numbers", "credentials", "duration_us", "took_us"}
+"""Values that the API omits, and measured times."""
+
+
+def parameters(function):
+    return [
+        (name, parameter.kind, None if name == "actor" else parameter.default)
+        for name, parameter in inspect.signature(function).parameters.items()
+    ]
+
+
+def test_the_client_has_every_operation_with_the_same_parameters(tmp_path):
+    with Redrive(f"sqlite:///{tmp_path}/ledger.db") as app:
+        app.init()
+        client = Client("http://127.0.0.1", "token")
+        assert {name for name in OPERATIONS if find(client, name) is None} == LOCAL_ONLY
+        for name in OPERATIONS.keys() - LOCAL_ONLY:
+            assert parameters(find(client, name)) == parameters(find(app, name)), name
+
+
+def differs_on_purpose(name, arguments, actor):
+    """Return whether the manual lists this call as a difference between the client and the library."""
+    if name in RESOLVED_BY_THE_SERVER or name == "schedules.next":  # the client uses its own clock
+        return True
+    if name in ("operations.search", "operations.dead") and "after" in arguments:  # the API signs its cursors
+        return True
+    takes_a_name = "gate" not in arguments or actor.sees_all  # the library's filters and scopes take the ID
+    is_named = re.search(r"(Filter\(.*destination|Gate\(.*name)='acme-hooks'", repr(arguments))
+    return (name == "audit.list" and not actor.sees_all) or (is_named and takes_a_name)
+
+
+def timeline(history):
+    """Return a function that reads a destination's whole timeline, which the client returns from ``destination``."""
+    return lambda **arguments: sorted(
+        [*history.destination(**arguments), *history.deaths(**arguments)], key=lambda entry: entry.at
+    )
+
+
+def method(backend, name):
+    return timeline(backend.history) if name in ("history.destination", "history.deaths") else find(backend, name)
+
+
+def comparable(world, error, output):
+    """Remove the values that differ between two ledgers with the same history."""
+    if error is not None:
+        return next(kind for kind in type(error).__mro__ if kind.__module__ == "redrive.errors")
+    output = anonymous(anonymous(output, world.own), world.other).replace(world.settings.url.removesuffix("/hooks"), "")
+    output = re.sub(r"\b[a-z]{3}_[0-9a-z]{26}(\.[0-9a-f]{16})?\b|\b[0-9a-f]{12,64}\b", "0", output)
+    return json.loads(output, object_hook=lambda record: {key: record[key] for key in record.keys() - NOT_COMPARED})
+
+
+@pytest.mark.parametrize("tenants", [None, ["acme"]], ids=["unrestricted", "restricted"])
+def test_the_client_gives_the_same_results_as_the_library(tmp_path_factory, monkeypatch, tenants):
+    def populated():
+        """Open a ledger whose destinations get the same IDs each time, because some lists are sorted by them."""
+        ids = SimpleNamespace(token_bytes=random.Random(1).randbytes)
+        monkeypatch.setattr("redrive.webhooks.destinations.secrets", ids)
+        folder = tmp_path_factory.mktemp("ledger")
+        return open_world(folder / "ledger.db", folder)
+
+    actor, differences = Actor("ada", Role.ADMIN, "api", tenants and frozenset(tenants)), []
+    with populated() as world, populated() as twin:
+        client, _ = world.client(tenants=tenants), twin.client(tenants=tenants)
+        library_cases = cases(twin, twin.own)
+        for name, calls in cases(world, world.own).items():
+            for remote_arguments, arguments in zip(calls, library_cases[name], strict=True):
+                if name in LOCAL_ONLY or differs_on_purpose(name, arguments, actor):
+                    continue
+                remote = comparable(world, *attempt(method(client, name), remote_arguments))
+                local = comparable(twin, *attempt(method(twin.app, name), {**arguments, "actor": actor}))
+                if remote != local:
+                    differences.append((name, remote, local, arguments))
+    assert not differences, "\n".join(map(str, differences))

@@ -1,0 +1,205 @@
+"""The tenant setting and ``--tenant`` confine the CLI, with direct database access and over the API."""
+
+import json
+import shlex
+
+import pytest
+from tests.acceptance.cleanup_rig import POLICY
+from tests.acceptance.cli_rig import ok, run
+from tests.acceptance.test_cli_remote import known
+from tests.tenancy.world import leaks
+
+from redrive.domain.actor import Role
+from redrive.domain.units import DAY
+
+pytestmark = pytest.mark.promise("tenant-scope")
+CHANGE = "--reason testing"
+CONFIRM = f"{CHANGE} --yes"
+FILTERS = (
+    *("--destination {destination}", "--destination {destination_name}", "--event-id {event_key}"),
+    *("--redrive {running}", "--event-type order.paid"),
+)
+NAMES = ("{destination}", "{destination_name}")
+SCOPES = tuple(f"--destination {name} {CHANGE}" for name in NAMES)
+REPLAYS = ("{planned}", "{running}")
+
+
+def each(targets, options=""):
+    return [f"{target} {options}" for target in targets]
+
+
+COMMANDS = {
+    "delivery list": ["", *FILTERS],
+    "delivery show": ["{dead}", "{dead} --payload"],
+    "delivery timeline": ["{dead}"],
+    "dead list": ["", *FILTERS],
+    "dead count": ["", *FILTERS],
+    "dead errors": ["", *FILTERS],
+    "dead show": ["{dead}"],
+    "destination list": [""],
+    "destination show": NAMES,
+    "timeline": [*NAMES, "{dead}", "{event}", *REPLAYS],
+    "why": [*NAMES, "{dead}", *each(["--destination"], "{destination}")],
+    "plan list": [""],
+    "plan show": REPLAYS,
+    "plan items": REPLAYS,
+    "plan diff": REPLAYS,
+    "release report": REPLAYS,
+    "release watch": ["{planned} --wait 0s"],
+    "destination test": NAMES,
+    "resend": each(["{delivered}", "--destination {destination}", "--event-type order.paid"], f"{CONFIRM} --wait 0s"),
+    "replay": each(["{dead}", *FILTERS], f"{CONFIRM} --wait 0s"),
+    "plan create": each(["{dead}", *FILTERS], CHANGE),
+    "plan approve": each(REPLAYS, CHANGE),
+    "release start": ["{planned} --wait 0s"],
+    "release set-rate": each(REPLAYS, f"1/s {CHANGE}"),
+    "release halt": each([*REPLAYS, "--all"], CHANGE),
+    "release resume": each(REPLAYS, f"{CHANGE} --wait 0s"),
+    "release end": each(REPLAYS, CONFIRM),
+    "plan reject": each(REPLAYS, CHANGE),
+    "resume": SCOPES,
+    "pause": SCOPES,
+    "limit set": each(SCOPES, "--rate 1/s"),
+    "limit clear": SCOPES,
+    "limit unblock": SCOPES,
+    "delivery hold": [f"{{waiting}} {CHANGE}"],
+    "delivery release": [f"{{held}} {CHANGE}"],
+    "retry": each(["{waiting}", *FILTERS], CONFIRM),
+    "delivery cancel": each(["{waiting}", "{waiting} {held}", *FILTERS, "--state waiting"], CONFIRM),
+    "dead correct": [f"{{dead}} null {CHANGE}"],
+    "dead approve-discard": each(["{dead}", *FILTERS], CONFIRM),
+    "dead discard": each(["{dead}", *FILTERS], CONFIRM),
+    "schedule run": ["{schedule}"],
+    "schedule backfill": ["{schedule} --since 2026-08-02T00:00Z --until 2026-08-02T02:00Z"],
+    "schedule pause": [f"{{schedule}} {CHANGE}"],
+    "schedule resume": ["{schedule}"],
+    "schedule remove": [f"{{schedule}} {CHANGE}"],
+    "destination change": each(NAMES, "--max-attempts 9"),
+    "destination rotate-secret": each(NAMES, "--secret env:TENANCY_TEST_SECRET"),
+    "destination disable": each(NAMES, CHANGE),
+    "destination enable": NAMES,
+    "destination remove": each(NAMES, CONFIRM),
+}
+"""Arguments that aim each command at a tenant's objects."""
+TESTED_BELOW = {"purge", "sweep run", "sweep confirm", "sweep resume", "tune", "enqueue", "publish", "destination add"}
+LEDGER_WIDE = {
+    *("audit checkpoint", "audit export", "audit list", "audit verify", "backup", "check", "config", "dead import"),
+    *("doctor", "envelope list", "figures", "init", "ledger copy", "ledger reopen", "limit list", "metrics", "migrate"),
+    *("plan rules", "queue setup", "rehearse", "relay", "retention check", "retention install", "retention suggest"),
+    *("schedule history", "schedule list", "schedule next", "schema list", "schema remove", "schema set", "simulate"),
+    *("status", "sweep cancel", "sweep forecast", "sweep list", "sweep plan", "sweep report", "sweep show"),
+    *("sweep verify", "token create", "token list", "token revoke", "up", "verify", "version", "worker", "worker list"),
+}
+"""Commands about the whole ledger or the configuration, to which the tenant setting does not apply."""
+
+
+@pytest.fixture(params=["database", "api"])
+def cli(request, world, tmp_path, monkeypatch):
+    """Configure the CLI for the world, without a tenant."""
+    schedule = '[schedules.zenith-report]\ncron = "0 * * * *"\nhandler = "zenith-report"\ntenant = "zenith"\n'
+    policy = f'{POLICY}database = "{world.shop.url}"\n'
+    port = world.settings.url.rpartition(":")[2].partition("/")[0]
+    addresses = f'allowed_private = ["127.0.0.0/8"]\nallowed_ports = [{port}]\nallow_http = true\n'
+    (tmp_path / "redrive.toml").write_text(f'environment = "test"\n{addresses}{schedule}{policy}')
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("REDRIVE_LEDGER", world.url if request.param == "database" else world.address)
+    monkeypatch.setenv("REDRIVE_TOKEN", world.night.token("ada"))
+    return request.param
+
+
+def test_every_command_is_classified():
+    assert COMMANDS.keys() | TESTED_BELOW | LEDGER_WIDE == known()
+
+
+def test_the_tenant_setting_confines_every_command(world, cli, monkeypatch):
+    monkeypatch.setenv("REDRIVE_TENANT", "acme")
+    before, problems = world.snapshot(world.other), []
+    for name, variants in COMMANDS.items():
+        for variant in variants:
+            line = f"{name} {variant.format(**vars(world.other))}"
+            result = run(*shlex.split(line))
+            output = result.out + result.err
+            if leaks(output, world.other, line) or "Usage:" in output or "unexpected" in output:
+                problems.append((line, output))
+    assert not problems, "\n".join(map(str, problems))
+    assert world.snapshot(world.other) == before
+    assert world.app.operations.show(world.own.waiting).disposition == "cancelled"
+
+
+def test_a_tenant_in_the_configuration_file_confines_commands_unless_it_is_overridden(world, cli, tmp_path):
+    file = tmp_path / "redrive.toml"
+    file.write_text(f'tenant = "acme"\n{file.read_text()}')
+
+    def tenants(*options):
+        return {item["tenant"] for item in ok("dead", "list", "-o", "jsonl", *options).lines}
+
+    assert (tenants(), tenants("--tenant", "zenith"), tenants("--all-tenants")) == (
+        {"acme"},
+        {"zenith"},
+        {"acme", "zenith"},
+    )
+    refused = run("delivery", "show", world.other.dead, "-o", "json")
+    assert refused.error["code"] == "not_found"
+    assert "--all-tenants" in refused.error["hint"]
+    assert ok("status", "-o", "json").json["dispositions"]["dead"]["count"] == 6
+
+
+def test_new_work_belongs_to_the_selected_tenant(world, cli, monkeypatch):
+    monkeypatch.setenv("REDRIVE_TENANT", "acme")
+    before = world.snapshot(world.other)
+    added = ok("destination", "add", "new", world.settings.url, "--allow-http", "--header", "X-A: b", "-o", "json")
+    assert added.json["tenant"] == "acme"
+    ok("publish", "order.paid", "{}", "--event-id", world.other.event_key)
+    job = ("enqueue", "mail", "{}", "--unique", "--allow-unknown", "--max-attempts", "1")
+    ok(*job)
+    assert run(*job, "--destination", world.other.destination).code != 0
+    assert world.snapshot(world.other) == before
+
+
+def test_an_explicit_default_tenant_does_not_fall_back_to_another(world, cli):
+    world.app.destinations.remove(world.other.destination, reason="testing")
+    for target in (world.own.destination_name, world.own.destination):
+        refused = run("destination", "remove", target, "--tenant", "default", *shlex.split(CONFIRM), "-o", "json")
+        assert refused.error["code"] == "not_found"
+    assert run("destination", "remove", world.own.destination_name, *shlex.split(CONFIRM)).code != 0
+    assert not world.app.destinations.get(world.own.destination).removed
+
+
+def test_a_token_with_one_tenant_needs_no_tenant_option(world, cli, monkeypatch):
+    monkeypatch.setenv("REDRIVE_LEDGER", world.address)
+    monkeypatch.setenv("REDRIVE_TOKEN", world.night.token("ada", Role.OPERATOR, ["acme"]))
+    assert [item["name"] for item in ok("destination", "list", "-o", "jsonl").lines] == ["acme-hooks"]
+    assert ok("destination", "show", "acme-hooks", "-o", "json").json["tenant"] == "acme"
+    assert world.own.dead in ok("delivery", "show", world.own.dead).out
+    assert world.own.dead in ok("dead", "show", world.own.dead).out
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "delivery cancel --state waiting --reason testing --no-input",
+        "dead discard --event-type order.paid --reason testing --no-input",
+        "replay --event-type order.paid",
+        "resend --event-type order.paid",
+    ],
+)
+def test_previews_name_their_tenants(world, cli, line):
+    result = run(*shlex.split(line))
+    assert {"acme", "zenith"} <= set((result.out + result.err).replace(",", " ").split())
+
+
+def test_a_deletion_that_cannot_be_confined_is_refused(world, cli, monkeypatch):
+    monkeypatch.setenv("REDRIVE_TENANT", "acme")
+    world.night.desk.pass_time(2 * DAY)
+    lines = ["sweep run notes", f"sweep confirm {world.sweep} {CHANGE}", f"sweep resume {world.sweep}"]
+    for line in [*lines, *["purge --retention delivered=1d"] * (cli == "database")]:
+        error = json.loads(run(*shlex.split(line), "-o", "json").err)["error"]
+        assert (error["code"], error["param"]) == ("conflict", "tenant"), line
+    assert [sweep.id for sweep in world.app.sweeps.latest()] == [world.sweep]
+    ok("sweep", "run", "notes", "--at", "2026-08-02T00:00Z", "--all-tenants")
+
+
+def test_tune_reads_only_the_selected_tenant(world, cli, monkeypatch):
+    monkeypatch.setenv("REDRIVE_LEDGER", world.url)
+    assert "zenith" in ok("tune").out
+    assert "zenith" not in ok("tune", env={"REDRIVE_TENANT": "acme"}).out

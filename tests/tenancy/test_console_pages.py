@@ -1,0 +1,70 @@
+"""No console page or form shows or changes another tenant's data."""
+
+import re
+
+import pytest
+from tests.tenancy.world import leaks
+
+from redrive.console.application import ACTIONS, PAGES
+from redrive.domain.actor import Role
+
+pytestmark = pytest.mark.promise("tenant-scope")
+
+
+def paths(template, world):
+    """Fill a route's placeholder with each of the other tenant's IDs and names."""
+    other = world.other
+    targets = {
+        "deliveries": [other.dead, other.waiting, other.held],
+        "destinations": [other.destination, other.destination_name],
+        "redrives": [other.planned, other.running],
+        "sweeps": [world.sweep],
+    }
+    if "{" not in template:
+        return [template]
+    return [re.sub(r"{.*}", target, template) for target in targets[template.split("/")[1]]]
+
+
+def parameters(other):
+    """Return the query and form fields with which a request can name the other tenant's objects."""
+    return [
+        {"tenant": other.name},
+        {"destination": other.destination},
+        {"destination": other.destination_name, "backfill": "1"},
+        {"delivery": other.dead},
+        {"delivery": other.waiting},
+        {"redrive": other.running},
+        {"q": other.event},
+        {"kind": "tenant", "name": other.name},
+        {"kind": "destination", "name": other.destination},
+    ]
+
+
+def test_pages_and_forms_stay_inside_the_users_tenant(world):
+    browser, before, problems = world.night.browser("ada", Role.ADMIN, ["acme"]), world.snapshot(world.other), []
+    form = {"reason": "testing", "name": world.other.destination_name, "rate": "1/s", "payload": "{}", "effect": "none"}
+    for method, templates in (("GET", PAGES), ("POST", ACTIONS)):
+        for template in templates:
+            for path in paths(template, world):
+                for fields in [{}] if "{" in template else parameters(world.other):
+                    data = {**form, **fields} if method == "POST" else None
+                    response = browser.request(method, path, params=fields, data=data)
+                    leaked = leaks(response.text, world.other, f"{path} {fields} {data}")
+                    if leaked or response.status_code >= 500 or ("{" in template and response.status_code == 200):
+                        problems.append((method, path, fields, response.status_code, leaked))
+    assert not problems, "\n".join(map(str, problems))
+    assert world.snapshot(world.other) == before
+
+
+@pytest.mark.parametrize(
+    "page",
+    [
+        "/bulk/cancel?event=order.paid",
+        "/bulk/discard?event=order.paid",
+        "/redrives/new?event=order.paid",
+    ],
+)
+def test_previews_name_their_tenants(world, page):
+    assert re.search(r"Tenants: (acme, zenith|zenith, acme)", world.night.browser().get(page).text)
+    resend = world.night.browser().get("/resends/new", params={"delivery": world.other.delivered})
+    assert "Tenant: zenith" in resend.text

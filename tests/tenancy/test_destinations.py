@@ -1,0 +1,152 @@
+"""Destination lookups, privileged settings and concurrent updates, through the library and the client."""
+
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from threading import Barrier
+
+import pytest
+
+from redrive import Redrive
+from redrive.domain.actor import Actor, Role
+from redrive.domain.gates import Gate, GateKind, Limit
+from redrive.domain.recovery_rules import RecoveryRules
+from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
+from redrive.ledger.queries.filters import DeadFilter
+from redrive.recovery.preview import Selection
+from redrive.webhooks.settings import SigningSecret
+
+pytestmark = pytest.mark.promise("tenant-scope")
+
+
+@pytest.fixture(params=["library", "client"])
+def backend(request, world):
+    return world.app if request.param == "library" else world.client()
+
+
+@pytest.mark.parametrize("tenant", ["acme", "default"])
+def test_the_tenant_argument_confines_an_id(world, backend, tenant):
+    destinations, target, before = backend.destinations, world.other.destination, world.snapshot(world.other)
+    for method, arguments in (
+        (destinations.get, {}),
+        (destinations.change, {"settings": replace(world.settings, excerpt=5)}),
+        (destinations.rotate_secret, {"ref": "env:TENANCY_TEST_SECRET", "overlap_us": 1_000_000}),
+        (destinations.test, {}),
+        (destinations.disable, {"reason": "testing"}),
+        (destinations.enable, {}),
+        (destinations.preview_removal, {}),
+        (destinations.remove, {"reason": "testing"}),
+    ):
+        with pytest.raises(NotFound):
+            method(target, tenant=tenant, **arguments)
+    with pytest.raises(NotFound):
+        backend.letters.discard(Selection(DeadFilter(tenant=tenant), (world.other.dead,)), reason="testing")
+    assert world.snapshot(world.other) == before
+    assert destinations.get(target).tenant == "zenith"
+
+
+def test_a_name_that_looks_like_an_id_stays_in_its_tenant(world, backend):
+    target, before = world.other.destination, world.snapshot(world.other)
+    namesake = backend.destinations.add(target, world.settings, tenant="acme")
+    assert backend.destinations.get(target, tenant="acme").destination_id == namesake.destination_id
+    assert backend.destinations.get(target).tenant == "zenith"
+    backend.destinations.disable(target, tenant="acme", reason="testing")
+    assert world.snapshot(world.other) == before
+    world.app.limits.clear(Gate(GateKind.DESTINATION, target))
+    world.app.configured_limits = {Gate(GateKind.DESTINATION, target): Limit(concurrency=3)}
+    world.app.limits.apply()
+    assert [view.name for view in world.app.limits.list() if view.concurrency == 3] == [target]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"headers": (("X-Key", "env:HOME"),)},
+        {"headers": (("X-Key", "file:/etc/hostname"),)},
+        {"secrets": (SigningSecret("env:TENANCY_TEST_SECRET"),)},
+        {"ca_file": "/etc/hostname"},
+        {"credential_scope": "shared"},
+    ],
+)
+def test_only_an_unrestricted_admin_sets_privileged_settings(world, backend, change):
+    settings, before = replace(world.settings, **change), world.snapshot(world.own)
+    for actor in (Actor("ada", Role.ADMIN, tenants=frozenset({"acme"})), Actor("ada", Role.APPROVER)):
+        with pytest.raises(Forbidden):
+            backend.destinations.change(world.own.destination, settings, actor=actor)
+        with pytest.raises(Forbidden):
+            backend.destinations.add("new", replace(settings, allow_http=False), tenant="acme", actor=actor)
+        with pytest.raises(Forbidden):
+            backend.destinations.rotate_secret(world.own.destination, "env:OTHER", overlap_us=1_000_000, actor=actor)
+    assert world.snapshot(world.own) == before
+
+
+def test_a_masked_url_is_never_stored(world, backend):
+    masked = world.client().destinations.get(world.own.destination).settings
+    with pytest.raises(InvalidInput):
+        backend.destinations.add("copy", masked, tenant="acme")
+    backend.destinations.change(world.own.destination, replace(masked, excerpt=5), current=masked)
+    assert world.app.destinations.get(world.own.destination).settings == replace(world.settings, excerpt=5)
+
+
+def test_current_detects_a_change_to_the_hidden_path(world, backend):
+    current = backend.destinations.get(world.own.destination).settings
+    world.app.destinations.change(world.own.destination, replace(world.settings, url=f"{world.settings.url}/v2"))
+    with pytest.raises(Conflict):
+        backend.destinations.change(world.own.destination, replace(current, excerpt=5), current=current)
+
+
+def test_the_client_can_turn_a_policy_option_off(world):
+    for value in (True, False):
+        policy = replace(world.settings.policy, count_throttled=value)
+        world.client().destinations.change(world.own.destination, replace(world.settings, policy=policy))
+        assert world.app.destinations.get(world.own.destination).settings.policy == policy
+
+
+def test_the_client_returns_the_servers_rules_and_detects_stale_values(world):
+    rules = {"proof_for": ["permanent"], "good_for": "5m", "operator": {"deliveries": 7, "rate": "2/s"}}
+    world.app.recovery = RecoveryRules.parse(rules)
+    client, gate = world.client(), Gate(GateKind.TENANT, "acme")
+    assert client.plans.rules() == world.app.recovery
+    for call in (
+        lambda: client.plans.approve_over(1, reason="testing", seen=RecoveryRules(approve_over=2)),
+        lambda: client.limits.set(gate, rate="1/s", seen=Limit(concurrency=2)),
+        lambda: client.destinations.set_schema("order.paid", {}, current={"type": "object"}),
+    ):
+        with pytest.raises(Conflict):
+            call()
+
+
+def concurrently(world, call):
+    """Run ``call(app, number)`` in two applications at once. Return the number of calls without a conflict."""
+    barrier = Barrier(2)
+
+    def run(app, number):
+        barrier.wait()
+        try:
+            call(app, number)
+        except Conflict:
+            return 0
+        return 1
+
+    second = Redrive(world.url, environment="test", address_policy=world.app.address_policy)
+    with second, ThreadPoolExecutor(2) as pool:
+        second.destinations.list()  # connect before the race
+        return sum(pool.map(run, (world.app, second), range(2)))
+
+
+def test_concurrent_updates_are_not_lost(any_world):
+    app, target = any_world.app, any_world.own.destination
+    for round_number in range(3):
+        refs = [f"env:TENANCY_{round_number}_{number}" for number in range(2)]
+        schema, rules = app.destinations.schemas().get("order.paid"), app.plans.rules()
+
+        def rotate(app, number, refs=refs):
+            app.destinations.rotate_secret(target, refs[number], overlap_us=10**15)
+
+        def set_schema(app, number, refs=refs, schema=schema):
+            app.destinations.set_schema("order.paid", {"title": refs[number]}, current=schema)
+
+        def set_threshold(app, number, rules=rules):
+            app.plans.approve_over(rules.approve_over + number + 1, reason="testing", seen=rules)
+
+        assert [concurrently(any_world, call) for call in (rotate, set_schema, set_threshold)] == [2, 1, 1]
+        assert set(refs) <= {secret.ref for secret in app.destinations.get(target).settings.secrets}

@@ -1,0 +1,117 @@
+"""No operation shows or changes another tenant's data through the library, the client or the API."""
+
+import inspect
+
+import pytest
+from tests.tenancy.cases import OPERATIONS, attempt, cases, find
+from tests.tenancy.world import NOBODY, anonymous, leaks
+
+from redrive.access.declaration import Partition
+from redrive.api.derived import SERVICES
+from redrive.api.route import Row
+from redrive.api.router import routes
+from redrive.auth.tokens import Tokens
+from redrive.domain.actor import Actor, Role
+from redrive.errors import Forbidden, NotFound
+
+pytestmark = pytest.mark.promise("tenant-scope")
+RESTRICTED = Actor("ada", Role.ADMIN, tenants=frozenset({"acme"}))
+SEVERAL = Actor("ada", Role.ADMIN, tenants=frozenset({"acme", "default"}))
+SELECTED = Actor("ada", Role.ADMIN).within("acme")
+INTERNAL = {
+    "audit": "refuse",
+    "destinations": "disable_by_itself disable_gone reconcile tried",
+    "operations": "begins cursor event_payload flagged look_alike",
+    "releases": "advance run step",
+    "schedules": "rules",
+    "sweeps": "backlogs broken policy problem",
+    "tokens": "actor link sign_in sign_out",
+}
+"""Public methods that only redrive itself calls, on behalf of no user."""
+
+
+def test_every_public_method_is_declared_and_has_a_case(world):
+    methods = {
+        f"{attribute}.{name}"
+        for attribute, service in {**SERVICES, "tokens": Tokens}.items()
+        for name, member in vars(service).items()
+        if inspect.isfunction(member) and name[0] != "_" and name not in INTERNAL.get(attribute, "").split()
+    }
+    assert methods == OPERATIONS.keys() == cases(world, world.other).keys()
+    assert all(cases(world, world.other).values())
+
+
+def check_isolation(world, backend, actor):
+    """Aim every operation at the other tenant, and then at a tenant that does not exist."""
+    before, problems = world.snapshot(world.other), []
+    unknown = cases(world, NOBODY)
+    for name, calls in cases(world, world.other).items():
+        method, is_ledger_wide = find(backend, name), OPERATIONS[name].partition is Partition.NONE
+        if method is None or (is_ledger_wide and actor is SELECTED):
+            continue
+        for arguments, unknown_arguments in zip(calls, unknown[name], strict=True):
+            error, output = attempt(method, {**arguments, "actor": actor})
+            if leaked := leaks(output, world.other, repr(arguments)):
+                problems.append((name, arguments, "shows", leaked))
+            if is_ledger_wide and not isinstance(error, Forbidden):
+                problems.append((name, arguments, "is not refused"))
+            if repr(arguments) != repr(unknown_arguments) and actor is not SELECTED:
+                expected = anonymous(attempt(method, {**unknown_arguments, "actor": actor})[1], NOBODY)
+                if anonymous(output, world.other) != expected:
+                    problems.append((name, arguments, "reveals that it exists", output, expected))
+    assert not problems, "\n".join(map(str, problems))
+    assert world.snapshot(world.other) == before
+
+
+@pytest.mark.full_except("sqlite", "postgres-restricted")
+@pytest.mark.parametrize("actor", [RESTRICTED, SEVERAL, SELECTED], ids=["restricted", "several", "selected"])
+def test_the_library_keeps_an_actor_inside_its_scope(any_world, actor):
+    check_isolation(any_world, any_world.app, actor)
+
+
+def test_the_api_keeps_a_token_inside_its_scope(world, monkeypatch):
+    served = set()
+    fields = Row.fields.func
+    monkeypatch.setattr(Row, "fields", property(lambda row: served.add(row.name) or fields(row)))
+    check_isolation(world, world.client(tenants=["acme"]), "")
+    assert {row.name for row in routes() if row.of_tenants} - served == {"publish_events", "enqueue_jobs"}
+
+
+@pytest.mark.parametrize("actor", [RESTRICTED, SELECTED], ids=["restricted", "selected"])
+def test_the_client_keeps_an_actor_inside_its_scope_with_an_unrestricted_token(world, actor):
+    check_isolation(world, world.client(), actor)
+
+
+def test_the_same_calls_reach_the_actors_own_tenant(world):
+    unreachable = []
+    for name, calls in cases(world, world.own).items():
+        actor = SELECTED if name in ("destinations.add", "destinations.rotate_secret") else RESTRICTED
+        if OPERATIONS[name].partition is not Partition.NONE:
+            errors = [attempt(find(world.app, name), {**arguments, "actor": actor})[0] for arguments in calls]
+            if all(isinstance(error, Forbidden | NotFound) for error in errors):
+                unreachable.append((name, errors))
+    assert unreachable == []
+
+
+@pytest.mark.promise("roles-in-use-cases")
+def test_every_operation_refuses_a_lower_role_and_ledger_wide_ones_refuse_event_type_restrictions(world):
+    before, accepted = world.snapshot(world.own), []
+    for name, calls in cases(world, world.own).items():
+        operation = OPERATIONS[name]
+        actors = [Actor("ada", role) for role in Role if role < operation.role]
+        if operation.partition < Partition.EVENT_TYPE:
+            actors.append(Actor("ada", Role.ADMIN, event_types=frozenset({"**"})))
+        for actor in actors:
+            if not isinstance(attempt(find(world.app, name), {**calls[0], "actor": actor})[0], Forbidden):
+                accepted.append((name, actor.role))
+    assert accepted == []
+    assert world.snapshot(world.own) == before
+
+
+def test_a_request_cannot_widen_its_token(world):
+    client = world.client(Role.VIEWER, tenants=["acme"])
+    for actor in (Actor("ada", Role.ADMIN).within("zenith"), Actor("ada", Role.ADMIN, tenants=frozenset({"zenith"}))):
+        with pytest.raises(Forbidden):
+            client.operations.show(world.other.dead, actor=actor)
+    with pytest.raises(Forbidden):
+        client.operations.cancel(world.own.waiting, reason="testing", actor=RESTRICTED)
