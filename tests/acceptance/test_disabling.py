@@ -14,7 +14,6 @@ from typing import Any
 import pytest
 from tests.acceptance.engine_support import (
     DEADLINE_S,
-    MS,
     Got,
     ManualClock,
     Receiver,
@@ -44,7 +43,7 @@ from redrive.runtime import periodic as background
 from redrive.webhooks.disabling import DISABLED, Disabling
 from redrive.worker.settings import WorkerSettings
 
-POLICY = Policy(max_attempts=7, base=MS, cap=5 * MS)
+POLICY = Policy(max_attempts=7, base="1ms", cap="5ms")
 QUICK = WorkerSettings(slots=20, reap_s=0.05, drain_s=5, poll_s=0.2)
 
 
@@ -194,7 +193,7 @@ def test_a_failing_destination_is_left_alone_tried_by_one_and_comes_back(url: st
         return 200 if healthy.is_set() else 500
 
     settings_ = WorkerSettings(slots=5, reap_s=0.05, poll_s=0.2, breaker=RULES)
-    policy = Policy(max_attempts=50, base=200 * MS, cap=300 * MS)
+    policy = Policy(max_attempts=50, base="200ms", cap="300ms")
     with shop(url, answer, worker=settings_) as (app, receiver):
         made = app.destinations.add("a", plain(receiver, policy=policy))
         gate = Gate(GateKind.DESTINATION, made.destination_id)
@@ -305,7 +304,7 @@ def test_an_operators_own_disabling_is_neither_told_nor_tried(tmp_path: Path) ->
 @pytest.mark.full
 def test_a_breaker_that_does_not_close_for_the_configured_time_disables(url: str) -> None:
     rules = BreakerRules(volume=3, open_us=1_000_000, open_most_us=HOUR)
-    policy = Policy(max_attempts=100, base=200 * MS, cap=400 * MS)
+    policy = Policy(max_attempts=100, base="200ms", cap="400ms")
     worker = WorkerSettings(slots=5, reap_s=0.05, poll_s=0.1, breaker=rules)
     with shop(url, lambda got, number: 500, worker=worker) as (app, receiver):
         made = app.destinations.add("a", plain(receiver, policy=policy))
@@ -529,7 +528,7 @@ def test_enabling_begins_a_new_time_for_its_breaker(url: str) -> None:
     rules = BreakerRules(volume=3, open_us=HOUR, open_most_us=HOUR)
     worker = WorkerSettings(slots=5, reap_s=0.05, poll_s=0.1, breaker=rules)
     with shop(url, lambda got, number: 500, worker=worker) as (app, receiver):
-        made = app.destinations.add("a", plain(receiver, policy=Policy(max_attempts=100, base=200 * MS, cap=400 * MS)))
+        made = app.destinations.add("a", plain(receiver, policy=Policy(max_attempts=100, base="200ms", cap="400ms")))
         for n in range(6):
             app.publish("order.paid", {"n": n}, event_id=n)
 
@@ -611,7 +610,7 @@ def test_a_breaker_that_does_not_close_in_time_disables_through_a_worker(
     rules = BreakerRules(volume=3, open_us=100_000, open_most_us=100_000, disable_us=1_500_000)
     worker = WorkerSettings(slots=5, reap_s=0.05, poll_s=0.1, breaker=rules)
     with shop(url, lambda got, number: 200 if got.path == "/ops" else 500, worker=worker) as (app, receiver):
-        policy = Policy(max_attempts=100, base=200 * MS, cap=400 * MS)
+        policy = Policy(max_attempts=100, base="200ms", cap="400ms")
         made = app.destinations.add("a", plain(receiver, policy=policy, event_types=("order.**",)))
         app.destinations.add("ops", plain(receiver, "/ops", event_types=("redrive.**",)))
 

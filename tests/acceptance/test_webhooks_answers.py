@@ -38,8 +38,8 @@ from redrive.webhooks.handler import Sent
 from redrive.webhooks.sender.request import Timeouts
 from redrive.webhooks.settings import DestinationSettings
 
-HOLD = Policy(max_attempts=4, base=MS, cap=5 * MS, on_unknown=OnUnknown.HOLD)
-CONFIRM = Policy(max_attempts=4, base=MS, cap=5 * MS, on_unknown=OnUnknown.CONFIRM)
+HOLD = Policy(max_attempts=4, base="1ms", cap="5ms", on_unknown=OnUnknown.HOLD)
+CONFIRM = Policy(max_attempts=4, base="1ms", cap="5ms", on_unknown=OnUnknown.CONFIRM)
 BRIEF = Timeouts(first_byte=0.15, total=0.3)
 
 
@@ -103,7 +103,7 @@ def test_what_a_status_means(tmp_path: Path, status: int, outcome: str, category
 @pytest.mark.promise("told-to-wait")
 @pytest.mark.alone
 def test_being_told_to_wait_costs_no_attempt_and_ends_with_the_age(tmp_path: Path) -> None:
-    policy = Policy(max_attempts=1, base=MS, max_age=1500 * MS)
+    policy = Policy(max_attempts=1, base="1ms", max_age=1500 * MS)
     recorded, ends, requests = deliver(tmp_path, sequence(429), policy=policy)
     assert recorded[:2] == [("retryable", "http_429")] * 2
     assert (ends, requests) == ("dead", len(recorded))
@@ -212,7 +212,7 @@ def test_the_next_request_comes_not_before_retry_after(tmp_path: Path, status: i
 def test_retry_after_may_be_a_date(tmp_path: Path) -> None:
     when = datetime.now(UTC) + timedelta(hours=2)
     header = {"Retry-After": format_datetime(when, usegmt=True)}
-    policy = Policy(max_attempts=3, base=MS, retry_after_cap=86_400_000_000)
+    policy = Policy(max_attempts=3, base="1ms", retry_after_cap=86_400_000_000)
     with rig(tmp_path, sequence((503, header, b""))) as (app, receiver):
         app.destinations.add("a", plain(receiver, policy=policy))
         one = app.publish("order.paid", 1, event_id=1).deliveries[0]
@@ -249,8 +249,8 @@ def test_a_malformed_retry_after_is_no_retry_after(tmp_path: Path, text: str) ->
 def test_a_huge_retry_after_is_clamped_and_past_the_age_it_ends(tmp_path: Path, text: str) -> None:
     """O-05: clamped before any arithmetic; past the age budget it is a dead letter, at once."""
     with rig(tmp_path, sequence((429, {"Retry-After": text}, b""))) as (app, receiver):
-        patient = Policy(max_attempts=3, base=MS, max_age=60_000_000, retry_after_cap=30_000_000)
-        short = Policy(max_attempts=3, base=MS, max_age=60_000_000, retry_after_cap=90_000_000)
+        patient = Policy(max_attempts=3, base="1ms", max_age=60_000_000, retry_after_cap=30_000_000)
+        short = Policy(max_attempts=3, base="1ms", max_age=60_000_000, retry_after_cap=90_000_000)
         app.destinations.add("patient", plain(receiver, "/p", policy=patient))
         app.destinations.add("short", plain(receiver, "/s", policy=short))
         app.publish("order.paid", 1, event_id=1)

@@ -17,7 +17,7 @@ from redrive.domain.units import DAY as DAY
 from redrive.domain.units import HOUR as HOUR
 from redrive.domain.units import MINUTE as MINUTE
 from redrive.domain.units import SECOND as SECOND
-from redrive.domain.units import TEN_YEARS
+from redrive.domain.units import TEN_YEARS, Microseconds, UnitWarning, looks_like_seconds
 from redrive.domain.values import duration_us
 from redrive.errors import ConfigError, InvalidInput
 
@@ -47,10 +47,6 @@ class OnUnknown(enum.StrEnum):
     """Call a confirm function, and retry only if the earlier attempt did not take effect."""
 
 
-class _Microseconds(int):
-    """An integer known to be in microseconds, which suppresses the warning about units."""
-
-
 @dataclass(frozen=True, slots=True, init=False)
 class Policy:
     """A retry policy with exponential backoff. The defaults are those for jobs.
@@ -59,8 +55,8 @@ class Policy:
     ``cap``.
 
     Give durations as strings or timedeltas: ``Policy(max_age="1d", base="10s")``. They are stored as microseconds, and
-    integers are read as microseconds. A ``max_age`` that looks like seconds, such as 3600, triggers a warning, because
-    deliveries would expire before their first attempt.
+    integers are read as microseconds. An integer that looks like seconds, such as ``base=10`` or ``max_age=3600``,
+    triggers a warning, because it would exhaust the retry budget almost at once.
 
     Args:
         max_attempts: Maximum attempts including the first, from 1 to 1,000. Responses of 429, or 503 with Retry-After,
@@ -207,7 +203,7 @@ class Policy:
         Raises :class:`~redrive.errors.ConfigError` for invalid text or unknown fields, rather than ignoring them.
         """
         try:
-            given: dict[str, Any] = json.loads(text, parse_int=_Microseconds)
+            given: dict[str, Any] = json.loads(text, parse_int=Microseconds)
             return Policy(**given)
         except ValueError as exc:
             raise ConfigError("a stored policy is not valid JSON") from exc
@@ -219,7 +215,7 @@ def _time(value: object, name: str) -> int:
     """Convert a policy duration to microseconds."""
     if isinstance(value, timedelta | str):
         try:
-            return _Microseconds(duration_us(value, name))
+            return duration_us(value, name)
         except InvalidInput as exc:
             raise ConfigError(f"policy {exc.message}", param=name, hint=exc.hint) from None
     if isinstance(value, bool) or not isinstance(value, int):
@@ -227,21 +223,10 @@ def _time(value: object, name: str) -> int:
         raise ConfigError(
             f"policy {name} must be text or a timedelta, not {type(value).__name__}", param=name, hint=hint
         )
-    if name == "max_age" and not isinstance(value, _Microseconds) and _reads_as_seconds(value):
+    if looks_like_seconds(value):
         meant = f'write {name}="{value}s" for seconds, or "{value}us" for microseconds'
-        warn(f"policy {name}={value} is {value} microseconds: {meant}", stacklevel=3)
-    return value
-
-
-def _reads_as_seconds(number: int) -> bool:
-    """Return whether an integer ``max_age``, which is read as microseconds, was probably meant as seconds.
-
-    That covers values under one second, and whole minutes in seconds. A multiple of 1,000 is plausible as microseconds,
-    so it must be a whole number of days.
-    """
-    if not 0 < number <= TEN_YEARS // SECOND:
-        return False
-    return number < SECOND or number % (60 if number % 1000 else 86_400) == 0
+        warn(f"policy {name}={value} is {value} microseconds: {meant}", UnitWarning, stacklevel=3)
+    return Microseconds(value)  # copies of this policy do not warn again
 
 
 JOBS: Final = Policy()

@@ -11,7 +11,7 @@ import re
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 
-from redrive.domain.units import DAY, HOUR, MINUTE, SECOND, TEN_YEARS
+from redrive.domain.units import DAY, HOUR, MINUTE, SECOND, TEN_YEARS, Microseconds
 from redrive.errors import InvalidInput
 
 MAX_NAME = 200
@@ -124,7 +124,7 @@ def utc_us(value: datetime, param: str = "at") -> int:
             param=param,
             hint="pass an aware datetime, for example datetime.now(timezone.utc)",
         )
-    return (value - _EPOCH) // _MICROSECOND
+    return Microseconds((value - _EPOCH) // _MICROSECOND)
 
 
 def duration_us(value: timedelta | float | str, param: str = "duration") -> int:
@@ -153,7 +153,7 @@ def duration_us(value: timedelta | float | str, param: str = "duration") -> int:
         raise InvalidInput(f"{param} must not be negative", param=param)
     if total > TEN_YEARS:
         raise InvalidInput(f"{param} is longer than ten years", param=param)
-    return total
+    return Microseconds(total)
 
 
 def seconds(value: timedelta | float | str, param: str = "duration") -> float:

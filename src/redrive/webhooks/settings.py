@@ -14,6 +14,7 @@ from typing import Any, Final, Self
 
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.policy import WEBHOOKS, OnUnknown, Policy
+from redrive.domain.units import Microseconds, warn_of_unix_seconds
 from redrive.domain.values import check_label, check_slug
 from redrive.errors import InvalidInput
 from redrive.webhooks.guard import AddressPolicy
@@ -34,11 +35,15 @@ class SigningSecret:
 
     Attributes:
         ref: ``env:NAME`` or ``file:/absolute/path``.
-        until: Unix time in microseconds at which the secret stops being used. None means no expiry.
+        until: Unix time in microseconds at which the secret stops being used. None means no expiry. If all of
+            a destination's secrets have expired, its deliveries are deferred.
     """
 
     ref: str
     until: int | None = None
+
+    def __post_init__(self) -> None:
+        warn_of_unix_seconds(self, "until")
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,7 +197,7 @@ class DestinationSettings:
         # Older versions allowed names that some receivers confuse with reserved headers, such as Webhook_Id.
         data["headers"] = tuple((name, value) for name, value in data["headers"] if not is_reserved(name))
         data["overrides"] = tuple((status, kind) for status, kind in data["overrides"])
-        data["secrets"] = tuple(SigningSecret(**item) for item in data["secrets"])
+        data["secrets"] = tuple(_stored_secret(**item) for item in data["secrets"])
         return cls(url=url, scope=scope, event_types=event_types, **data)
 
     def digest(self) -> str:
@@ -204,6 +209,10 @@ class DestinationSettings:
         """Return the settings for display or logging. Secrets appear only as references."""
         data: dict[str, Any] = json.loads(self.to_json())
         return {"event_types": list(self.event_types) or ["*"], "scope": self.scope, **data}
+
+
+def _stored_secret(ref: str, until: int | None = None) -> SigningSecret:
+    return SigningSecret(ref, None if until is None else Microseconds(until))
 
 
 def filters_of(event_types: Sequence[str]) -> tuple[EventFilter, ...]:

@@ -301,27 +301,21 @@ SECONDS += [day * 86_400 for day in (1, 3, 5, 7, 14, 30, 90, 365)]
 
 
 @pytest.mark.promise("policy-times", "earlier-programs")
-@pytest.mark.parametrize("seconds", SECONDS)
-def test_of_an_age_that_may_be_meant_as_seconds_a_warning_says_so(seconds: int) -> None:
-    """It counts microseconds, as it always did: ``Policy(max_age=3600)`` kills every job before its first attempt."""
-    with pytest.warns(UserWarning, match=f'{seconds} microseconds: write max_age="{seconds}s"') as caught:
-        assert Policy(max_age=seconds).max_age == seconds
-    assert caught[0].filename == __file__, "where the policy is written"
-    assert Policy(max_age=f"{seconds}s").max_age == seconds * SECOND
-    assert Policy(max_age=f"{seconds}us").max_age == seconds
+@pytest.mark.parametrize("field", ["max_age", "base", "cap", "floor", "retry_after_cap"])
+def test_integer_that_looks_like_seconds_warns_once_and_stays_microseconds(field: str) -> None:
+    for seconds in SECONDS:
+        with pytest.warns(UserWarning, match=f'{field}="{seconds}s"') as caught:
+            policy = Policy(**{field: seconds})
+        assert [warning.filename for warning in caught] == [__file__]
+        assert getattr(policy, field) == seconds
+        assert replace(policy) == Policy.from_spec(policy.spec()) == Policy(**{field: f"{seconds}us"}) == policy
 
 
 @pytest.mark.promise("policy-times", "earlier-programs")
-@pytest.mark.parametrize(
-    "us",
-    [*SECONDS, *(n * unit for unit in (MS, SECOND, MINUTE, HOUR, DAY) for n in (1, 2, 5, 10, 15, 20, 50))],
-)
-def test_a_plain_number_of_microseconds_means_what_it_did_and_nobody_is_warned(us: int) -> None:
-    """A wait of microseconds is what tests want, and kills nothing."""
-    policy = Policy(base=us, cap=us, retry_after_cap=us)
-    assert (policy.base, policy.cap, policy.retry_after_cap) == (us, us, us)
-    if us >= SECOND and us not in SECONDS:
-        assert Policy(max_age=us).max_age == us
+@pytest.mark.parametrize("us", [n * unit for unit in (SECOND, MINUTE, HOUR, DAY) for n in (1, 2, 5, 10, 15, 20, 50)])
+def test_plausible_number_of_microseconds_does_not_warn(us: int) -> None:
+    policy = Policy(max_age=us, base=us, cap=us, floor=us, retry_after_cap=us)
+    assert {policy.max_age, policy.base, policy.cap, policy.floor, policy.retry_after_cap} == {us}
 
 
 @pytest.mark.promise("earlier-names")
