@@ -287,10 +287,10 @@ def test_the_test_sends_one_signed_request_and_leaves_nothing(folder: Path, loca
 @pytest.mark.full
 def test_the_secret_that_cannot_be_used_is_named(folder: Path, local: Receiver) -> None:
     (folder / "new").write_text(f" {SECRET}\n")  # with a space before it, as receivers take it too
-    (folder / "old").write_text("swordfish\n")
     add("a", local.url("/a"), "--secret", f"file:{folder}/new")
     assert ok("destination", "test", "a").code == 0
     ok("destination", "change", "a", "--secret", f"file:{folder}/new", "--secret", f"file:{folder}/old")
+    (folder / "old").write_text("swordfish\n")
     ran = run("destination", "test", "a")
     assert ran.code == 1
     assert f"the secret file:{folder}/old cannot be used" in ran.out + ran.err

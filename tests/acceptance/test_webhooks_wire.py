@@ -13,7 +13,6 @@ from typing import Any
 
 import pytest
 from tests.acceptance.engine_support import (
-    MS,
     SECRET,
     FastClock,
     Got,
@@ -222,7 +221,6 @@ def test_no_secret_is_in_any_file_log_error_or_output(
     caplog.set_level(logging.DEBUG)
     header = "Bearer s3cr3t-header-value-0123456789"
     monkeypatch.setenv("AUTH", header)
-    monkeypatch.setenv("BROKEN", "whsec_not-base64-but-secret!")
     with rig(tmp_path, lambda got, number: 503 if number % 2 else 200) as (app, receiver):
         made = app.destinations.add(
             "a",
@@ -233,6 +231,7 @@ def test_no_secret_is_in_any_file_log_error_or_output(
             ),
         )
         app.destinations.add("broken", settings(receiver.url("/b"), secrets=(SigningSecret("env:BROKEN"),)))
+        monkeypatch.setenv("BROKEN", "whsec_not-base64-but-secret!")  # only the worker sees it
         app.destinations.rotate_secret("a", "env:OTHER_SECRET", overlap_us=10**9)
         one, two = app.publish("order.paid", {"n": 1}, event_id=1).deliveries
 
@@ -273,10 +272,10 @@ def test_a_secret_that_cannot_be_used_defers_and_costs_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, value: str | None
 ) -> None:
     monkeypatch.delenv("HOOK_SECRET")
-    if value is not None:
-        monkeypatch.setenv("HOOK_SECRET", value)
     with rig(tmp_path) as (app, receiver):
         app.destinations.add("a", settings(receiver.url("/a")))
+        if value is not None:
+            monkeypatch.setenv("HOOK_SECRET", value)  # only the worker sees it
         one = app.publish("order.paid", 1, event_id=1).deliveries[0]
 
         async def main() -> None:
@@ -303,7 +302,7 @@ def test_the_twentieth_own_fault_in_a_row_is_charged(tmp_path: Path, monkeypatch
     monkeypatch.delenv("HOOK_SECRET")
     quick = WorkerSettings(lease_s=3600, reap_s=0.2, poll_s=0.05)
     with rig(tmp_path, clock=FastClock(500), worker=quick) as (app, receiver):
-        app.destinations.add("a", settings(receiver.url("/a"), policy=Policy(max_attempts=2, base=MS)))
+        app.destinations.add("a", settings(receiver.url("/a"), policy=Policy(max_attempts=2, base="1ms")))
         one = app.publish("order.paid", 1, event_id=1).deliveries[0]
         drain(app)
         assert [(a.outcome, a.category, a.deferrals) for a in attempts(app, one)] == [("deferred", "own_fault", 19)] * 2

@@ -14,6 +14,7 @@ from redrive.domain.policy import OnUnknown, Policy
 from redrive.errors import InvalidInput, LedgerError, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables.secret_expiry import rotation_hint
 from redrive.ledger.tx import Tx
 from redrive.webhooks.guard import AddressPolicy
 from redrive.webhooks.headers import resolve_headers
@@ -181,11 +182,17 @@ class Compiled:
         return self._made[1]
 
     def _sign_with(self, now_us: int) -> Signer | None:
-        """Return a signer for all unexpired secrets, or None if there are none."""
-        refs = [ref for ref, until in self._refs if until is None or until > now_us]
-        current = [self._secrets.resolve(ref) for ref in refs]
-        if not current:
+        """Return a signer for all unexpired secrets, or None if the destination is configured without secrets."""
+        if not self._refs:
             return None
+        refs = [ref for ref, until in self._refs if until is None or until > now_us]
+        if not refs:
+            raise SecretUnavailable(
+                "every signing secret has expired, and requests are never sent unsigned",
+                param="secrets",
+                hint=rotation_hint(self.destination.tenant, self.destination.name),
+            )
+        current = [self._secrets.resolve(ref) for ref in refs]
         # The cache returns the same object until a secret's value changes.
         held = self._signer
         if (

@@ -115,6 +115,11 @@ def check_headers(headers: Mapping[str, str] | Iterable[tuple[str, str]]) -> Hea
     return tuple(found)
 
 
+def is_header_value(raw: bytes) -> bool:
+    """Return whether a secret's value can be sent in a header."""
+    return len(raw) <= MAX_VALUE and _VALUE.fullmatch(raw.decode("latin-1")) is not None
+
+
 def resolve_headers(
     headers: Iterable[tuple[str, str]], resolve: Callable[[SecretRef], Secret]
 ) -> list[tuple[bytes, bytes]]:
@@ -128,7 +133,7 @@ def resolve_headers(
         if looks_like_ref(value):
             ref = parse_ref(value, "headers")
             raw = resolve(ref).reveal()
-            if len(raw) > MAX_VALUE or not _VALUE.fullmatch(raw.decode("latin-1")):
+            if not is_header_value(raw):
                 raise SecretUnavailable(f"the secret {ref} is not usable as a header value", param="headers")
             wire.append((name.encode("ascii"), raw))
         else:

@@ -33,7 +33,7 @@ _HINT = "use a reference: env:NAME or file:/absolute/path"
 
 
 class SecretUnavailable(RedriveError):
-    """A secret cannot be read on this host. Nothing was sent, and it does not count as an attempt."""
+    """A secret has expired or cannot be read on this host. Nothing was sent, and it does not count as an attempt."""
 
     code = "secret_unavailable"
     http_status = 503
@@ -113,8 +113,21 @@ def parse_ref(text: str, param: str = "secret") -> SecretRef:
 def resolve(ref: SecretRef, environ: Mapping[str, str] | None = None) -> Secret:
     """Read a secret. Raises :class:`SecretUnavailable`, which includes only the reference.
 
-    Surrounding whitespace and a file's byte-order mark are removed, since editors and shells add them. The secret must
-    be non-empty and at most :data:`MAX_SECRET_BYTES`. A file must be a regular file, because a pipe would block.
+    The secret must be non-empty and at most :data:`MAX_SECRET_BYTES`.
+    """
+    value = read_value(ref, environ)
+    if not value:
+        raise _unavailable(ref, "is empty")
+    if len(value) > MAX_SECRET_BYTES:
+        raise _unavailable(ref, f"is longer than {MAX_SECRET_BYTES} bytes")
+    return Secret(value)
+
+
+def read_value(ref: SecretRef, environ: Mapping[str, str] | None = None) -> bytes:
+    """Read a reference's value without validating it. Raises :class:`SecretUnavailable` if it cannot be read.
+
+    Surrounding whitespace and a file's byte-order mark are removed, since editors and shells add them. A file must be a
+    regular file, because a pipe would block.
     """
     if ref.kind == "env":
         text = (os.environ if environ is None else environ).get(ref.name)
@@ -123,12 +136,7 @@ def resolve(ref: SecretRef, environ: Mapping[str, str] | None = None) -> Secret:
         value = text.encode("utf-8", "surrogateescape")
     else:
         value = as_utf8(_read(ref))
-    value = value.strip(b" \t\r\n")
-    if not value:
-        raise _unavailable(ref, "is empty")
-    if len(value) > MAX_SECRET_BYTES:
-        raise _unavailable(ref, f"is longer than {MAX_SECRET_BYTES} bytes")
-    return Secret(value)
+    return value.strip(b" \t\r\n")
 
 
 class SecretCache:

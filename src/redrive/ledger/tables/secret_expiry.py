@@ -1,0 +1,22 @@
+"""Detection of destinations whose signing secrets have all expired. Workers defer their deliveries."""
+
+from __future__ import annotations
+
+import json
+import shlex
+
+from redrive.ledger.tables.destinations import DestinationRow
+
+
+def expired_at(destination: DestinationRow, now: int) -> int | None:
+    """Return when a destination's last signing secret expired, or None if it has a current secret or no secrets."""
+    secrets = json.loads(destination.settings).get("secrets", ())
+    expiries: list[int | None] = [secret["until"] for secret in secrets]
+    past = [until for until in expiries if until is not None and until <= now]
+    return max(past) if past and len(past) == len(expiries) else None
+
+
+def rotation_hint(tenant: str, name: str) -> str:
+    """Return the instruction for giving a destination a new signing secret."""
+    option = "" if tenant == "default" else f" --tenant {shlex.quote(tenant)}"
+    return f"add a secret with redrive destination rotate-secret {name}{option} --generate-secret FILE"

@@ -1,0 +1,83 @@
+"""Checks of a destination's secrets: their format when it is saved, and their expiry for ``redrive check``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from redrive.errors import InvalidInput
+from redrive.ledger.base import Ledger
+from redrive.ledger.checks import Finding, warning
+from redrive.ledger.statements import ledger_now
+from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables.destinations import DestinationRow
+from redrive.ledger.tables.secret_expiry import expired_at, rotation_hint
+from redrive.ledger.tx import Tx
+from redrive.webhooks.headers import is_header_value
+from redrive.webhooks.secrets import Secret, SecretUnavailable, looks_like_ref, parse_ref, read_value
+from redrive.webhooks.settings import DestinationSettings
+from redrive.webhooks.signing import Signer
+
+_LISTED: Final = 5
+"""Maximum number of destinations that a finding names."""
+
+
+def refuse_malformed_secrets(settings: DestinationSettings, previous: DestinationSettings | None = None) -> None:
+    """Raise :class:`InvalidInput` if a secret can be read on this host and its value cannot be used.
+
+    A reference that cannot be read is accepted, because it may resolve only on the workers. So are the references in
+    ``previous``, so that a malformed secret does not prevent its own rotation or an unrelated change.
+
+    This reads the host's environment and files, so authorize the caller first.
+    """
+    unchanged = set() if previous is None else set(_references(previous))
+    for param, ref in _references(settings):
+        if (param, ref) in unchanged or (secret := _read(ref)) is None:
+            continue
+        if param == "secrets":
+            try:
+                Signer([secret])
+            except InvalidInput as exc:
+                hint = exc.hint or "--generate-secret FILE creates a valid secret"
+                raise InvalidInput(f"the secret {ref} cannot be used: {exc.message}", param=param, hint=hint) from None
+        elif not secret.reveal() or not is_header_value(secret.reveal()):
+            raise InvalidInput(
+                f"the secret {ref} cannot be used as a header value",
+                param=param,
+                hint="store it as one line of visible ASCII",
+            )
+
+
+def _references(settings: DestinationSettings) -> Iterator[tuple[str, str]]:
+    """Yield each secret reference with the name of its setting."""
+    yield from (("secrets", secret.ref) for secret in settings.secrets)
+    yield from (("headers", value) for _, value in settings.headers if looks_like_ref(value))
+    if settings.proxy_authorization is not None:
+        yield "proxy_authorization", settings.proxy_authorization
+
+
+def _read(text: str) -> Secret | None:
+    """Return a reference's value, or None if this host has none. An empty variable counts as unset."""
+    ref = parse_ref(text)
+    try:
+        value = read_value(ref)
+    except SecretUnavailable:
+        return None
+    return Secret(value) if value or ref.kind == "file" else None
+
+
+def check_expiry(ledger: Ledger) -> list[Finding]:
+    """Return a warning if there are destinations whose signing secrets have all expired."""
+    estimate = ledger.estimate()
+
+    def query(tx: Tx) -> list[DestinationRow]:
+        now = ledger_now(tx, estimate)
+        return [row for row in registry.listed(tx, None) if not row.removed and expired_at(row, now) is not None]
+
+    expired = ledger.read_sync(query)
+    if not expired:
+        return []
+    names = ", ".join(f"{row.name} (tenant {row.tenant})" for row in expired[:_LISTED])
+    more = f" and {len(expired) - _LISTED:,} more" if len(expired) > _LISTED else ""
+    problem = f"deliveries are deferred because every secret has expired: {names}{more}"
+    return [warning("signing secrets", problem, rotation_hint(expired[0].tenant, expired[0].name))]
