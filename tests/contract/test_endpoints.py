@@ -15,7 +15,7 @@ from tests.acceptance.console_rig import BUSY, HOUR, INVALID, OK, SECOND, Night,
 from tests.contract.reads_support import LEDGERS, place
 from tests.contract.redrive_support import sound
 
-from redrive import Policy
+from redrive import DestinationSettings, Policy
 from redrive.api import Api
 from redrive.client import Client
 from redrive.console.server import Server
@@ -133,7 +133,8 @@ def test_backfill_sends_each_missed_event_once(here: Night) -> None:
     here.publish()
     here.publish(event_type="user.created")
     here.publish(tenant="other")
-    new = here.destination("new", event_types=("lease.*",))
+    new = here.destination("new")
+    here.app.destinations.change(new, DestinationSettings("https://example.org/", ("lease.*",)), tenant="acme")
     delivered(here, 1)
     preview = here.app.plans.look(BACKFILL)
     assert (preview.selected, preview.left_out) == (4, {"already_sent": 1, "unsubscribed": 1})

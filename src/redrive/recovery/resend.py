@@ -13,13 +13,16 @@ from typing import Any, Final, NamedTuple
 
 from redrive.domain.actor import Actor, sees, tenants_of
 from redrive.domain.delivery import Disposition
+from redrive.domain.effect import Verdict
 from redrive.domain.event_filter import filter_matches
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.recovery import LeftOut
+from redrive.domain.units import warn_of_unix_seconds
 from redrive.errors import InvalidInput, NotFound
 from redrive.ledger.limits import pauses
 from redrive.ledger.queries import timeline
 from redrive.ledger.queries.criteria import DeliveryFilter, refuse_empty
+from redrive.ledger.queries.receipts import Receipts
 from redrive.ledger.records import DeliveryView
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as registry
@@ -32,6 +35,7 @@ from redrive.recovery.obstacles import Candidate
 from redrive.recovery.preview import LISTED, MOST, Group, Survey, check_tenant, digest_of
 
 FILTERS: Final = ("tenant", "destination", "event_type", "event_id", "since", "until")
+OVERRIDES: Final = ("include_received", "doubts_settled")
 _PAGE: Final = 1000
 
 
@@ -48,6 +52,10 @@ class Resend:
         since: Earliest time of acceptance, in microseconds UTC.
         until: Exclusive upper bound on the time of acceptance.
         backfill: Select the events that ``destination`` has not received, instead of the delivered ones.
+        include_received: In a backfill, also send the events that the same URL received through another destination
+            of the tenant, such as a removed one. The receiver cannot deduplicate them by delivery ID.
+        doubts_settled: In a backfill, also send the events that the URL may have received in that way, for example
+            before a timeout. ``include_received`` implies it.
 
     Raises:
         InvalidInput: There are both IDs and filters or neither, a value is empty, or a backfill has no destination.
@@ -61,11 +69,17 @@ class Resend:
     since: int | None = None
     until: int | None = None
     backfill: bool = False
+    include_received: bool = False
+    doubts_settled: bool = False
 
     def __post_init__(self) -> None:
         refuse_empty(asdict(self))
+        warn_of_unix_seconds(self, "since", "until")
         if self.backfill and self.destination is None:
             raise InvalidInput("a backfill requires a destination", param="destination")
+        for name in OVERRIDES:
+            if getattr(self, name) and not self.backfill:
+                raise InvalidInput(f"{name} applies only to a backfill", param=name)
         if bool(self.deliveries) is any(getattr(self, name) is not None for name in FILTERS):
             raise InvalidInput(
                 "select the events to resend with either delivery IDs or filters, but not both",
@@ -75,6 +89,7 @@ class Resend:
     def as_dict(self) -> dict[str, Any]:
         """Return the stored form, omitting unset fields. Delivery IDs become a count, since the plan lists them."""
         stored = {**asdict(self), "deliveries": len(self.deliveries) or None, "resend": True}
+        stored |= {name: stored[name] or None for name in OVERRIDES}  # older releases reject unknown fields
         return {name: value for name, value in stored.items() if value is not None}
 
 
@@ -110,21 +125,36 @@ class _Match(NamedTuple):
 class _Targets:
     """A cache of destinations and their subscriptions, valid for one transaction."""
 
-    def __init__(self, tx: Tx) -> None:
+    def __init__(self, tx: Tx, selection: Mapping[str, Any]) -> None:
         self._tx = tx
+        self._selection = selection
+        self._receipts: dict[str, Receipts] = {}
         self.rows: dict[str, DestinationRow] = {}
         self._filters: dict[str, list[str]] = {}
 
-    def refuses(self, destination: str, event_type: str) -> LeftOut | None:
+    def refuses(self, copy: Copy, event_type: str) -> LeftOut | None:
         """Load a destination into :attr:`rows`, and return the reason that it must not get an event, if any."""
+        destination = copy.destination
         if destination not in self.rows:
             row = registry.find(self._tx, destination)
             if row is None or row.removed:
                 return LeftOut.DESTINATION_REMOVED
             self.rows[destination] = row
             self._filters[destination] = registry.filters_of(self._tx, destination) or ["*"]
-        is_subscribed = any(filter_matches(text, event_type) for text in self._filters[destination])
-        return None if is_subscribed else LeftOut.UNSUBSCRIBED
+        if not any(filter_matches(text, event_type) for text in self._filters[destination]):
+            return LeftOut.UNSUBSCRIBED
+        return self._duplicate(copy) if copy.original is None else None
+
+    def _duplicate(self, copy: Copy) -> LeftOut | None:
+        """Return the reason to exclude a backfilled event that the receiver got through another destination."""
+        if self._selection.get("include_received"):
+            return None
+        if copy.destination not in self._receipts:
+            self._receipts[copy.destination] = Receipts(self._tx, self.rows[copy.destination])
+        verdict = self._receipts[copy.destination].verdict(copy.event)
+        if verdict is Verdict.IN_DOUBT and not self._selection.get("doubts_settled"):
+            return LeftOut.IN_DOUBT
+        return LeftOut.ALREADY_RECEIVED if verdict is Verdict.APPLIED else None
 
     def check(self, copy: Copy) -> StoredEvent | LeftOut:
         """Return a planned item's event, or the reason to skip the item."""
@@ -133,7 +163,7 @@ class _Targets:
             return LeftOut.PAYLOAD_DELETED
         if copy.original is None and event.has_delivery:
             return LeftOut.ALREADY_SENT
-        return self.refuses(copy.destination, event.event_type) or event
+        return self.refuses(copy, event.event_type) or event
 
 
 def digest(copies: Iterable[Copy]) -> str:
@@ -145,12 +175,12 @@ def survey(
     tx: Tx, now: int, selection: Resend, actor: str, besides: int = 0, *, unpaused: bool = False
 ) -> ResendSurvey:
     """Preview a resend. The items of the resend numbered ``besides`` stay eligible, and ``unpaused`` ignores pauses."""
-    targets, board = _Targets(tx), pauses.Board() if unpaused else pauses.board(tx, now)
+    targets, board = _Targets(tx, selection.as_dict()), pauses.Board() if unpaused else pauses.board(tx, now)
     elsewhere = set(map(tuple, tx.rows(sql("resend_planned"), (now, besides))))
 
     def exclusion(match: _Match) -> LeftOut | None:
         destination = match.copy.destination
-        if why := match.excluded or targets.refuses(destination, match.event_type):
+        if why := match.excluded or targets.refuses(match.copy, match.event_type):
             return why
         if (match.copy.event, destination) in elsewhere:
             return LeftOut.ELSEWHERE
@@ -268,7 +298,7 @@ def freeze(tx: Tx, now: int, *, number: int, copies: Sequence[Copy], after: int)
 
 def changes(tx: Tx, now: int, view: RedriveView, actor: str) -> tuple[Mapping[str, int], Mapping[str, int], int]:
     """Compare a plan with the ledger, and return the fields of :class:`~redrive.recovery.plans.Difference`."""
-    targets, planned = _Targets(tx), dict(resends.planned(tx, view))
+    targets, planned = _Targets(tx, view.selection), dict(resends.planned(tx, view))
     checked = (targets.check(copy) for copy, state in planned.items() if state == "to_go")
     gone = dict(Counter(result.value for result in checked if isinstance(result, LeftOut)))
     if "deliveries" in view.selection:
@@ -281,7 +311,7 @@ def changes(tx: Tx, now: int, view: RedriveView, actor: str) -> tuple[Mapping[st
 def release(tx: Tx, now: int, view: RedriveView, items: Sequence[Candidate]) -> int:
     """Create a delivery for each item that is still eligible, and return the count."""
     resends.lock_events(tx, (item.event for item in items))
-    targets, created = _Targets(tx), 0
+    targets, created = _Targets(tx, view.selection), 0
     at = max(now, view.decided_at or 0)  # this transaction may be older than the resume that it waited for
     for item in items:
         result = targets.check(Copy(item.event, item.destination, item.original))

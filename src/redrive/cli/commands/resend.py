@@ -41,6 +41,20 @@ def resend(
     backfill: Annotated[
         bool, typer.Option("--backfill", help="Send the events that --destination has not received")
     ] = False,
+    include_received: Annotated[
+        bool,
+        typer.Option(
+            "--include-received",
+            help="In a backfill, also send the events that the same URL received through another destination",
+        ),
+    ] = False,
+    doubts_settled: Annotated[
+        bool,
+        typer.Option(
+            "--allow-in-doubt",
+            help="In a backfill, also send the events that the same URL may have received through another one",
+        ),
+    ] = False,
     reason: Annotated[
         str | None, typer.Option("--reason", help="Explanation for the audit log; omit for a preview", metavar="TEXT")
     ] = None,
@@ -68,13 +82,17 @@ def resend(
         since=read_past(options["since"], now, "since"),
         until=read_past(options["until"], now, "until"),
         backfill=backfill,
+        include_received=include_received,
+        doubts_settled=doubts_settled,
     )
     plans = session.backend().plans
     found = plans.look(chosen, actor=session.actor)
-    expected = {LeftOut.ALREADY_SENT, LeftOut.UNSUBSCRIBED} if backfill else set()
+    expected = {LeftOut.ALREADY_SENT, LeftOut.ALREADY_RECEIVED, LeftOut.UNSUBSCRIBED} if backfill else set()
     status = 5 if reason is not None and found.left_out.keys() - expected else 0
     if session.out.is_table:
         show_resend(session, found.as_dict(), how.rate, backfill=backfill)
+        if found.selected and (include_received or doubts_settled):
+            session.out.warn("the receiver may already have these events; each gets a new webhook-id")
     if reason is None or not found.selected:
         if not session.out.is_table:
             session.out.document(found.as_dict())

@@ -17,7 +17,7 @@ from redrive.ledger.times import iso
 from redrive.recovery.plans import RATE
 from redrive.recovery.resend import Resend
 
-_PARAMETERS: Final = ("delivery", "destination", "event", "event_id", "since", "until", "backfill")
+_PARAMETERS: Final = ("delivery", "destination", "event", "event_id", "since", "until", "backfill", "include")
 _RESUBMIT_S: Final = 60
 """Seconds during which resubmitting the same form returns the existing plan."""
 
@@ -28,13 +28,16 @@ def _selection(visit: Visit) -> Resend | None:
         return Resend(deliveries=(visit.app.operations.show(delivery, actor=visit.actor).id,))
     if not (visit.given("destination") and (visit.given("since") or visit.given("event_id"))):
         return None
+    backfill = visit.given("backfill") == "1"
     return Resend(
         destination=visit.given("destination"),
         event_type=visit.given("event"),
         event_id=visit.given("event_id"),
         since=filters.past(visit, "since", visit.now),
         until=filters.past(visit, "until", visit.now) or visit.now + 1,
-        backfill=visit.given("backfill") == "1",
+        backfill=backfill,
+        include_received=backfill and visit.given("include") == "received",
+        doubts_settled=backfill and visit.given("include") == "in_doubt",
     )
 
 

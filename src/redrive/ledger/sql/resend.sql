@@ -19,6 +19,11 @@ FROM {schema}.redrive_item i
 WHERE i.redrive = $1::bigint AND i.dead_letter > $2::bigint
 ORDER BY i.dead_letter LIMIT $3::bigint
 
+-- name: resend_origin
+-- An item's tenant and the publisher's event ID. $1 event_id $2 destination
+SELECT x.tenant, (SELECT e.event_key FROM {schema}.event e WHERE e.event_id = $1::bytea)
+FROM {schema}.destination x WHERE x.destination_id = $2::text
+
 -- name: resend_next
 -- The next items to release, as obstacles.Candidate. $1 redrive $2 after this position $3 limit
 SELECT i.dead_letter, i.seq, i.ambiguous, 'webhook', i.destination,
@@ -48,6 +53,27 @@ SELECT e.event_seq, e.event_type, e.envelope_version,
         WHERE d.event_seq = e.event_seq AND d.destination || '' = $2::text
           AND (SELECT s.disposition FROM {schema}.delivery_state s WHERE s.seq = d.seq) <> 5) > 0
 FROM {schema}.event e WHERE e.event_id = $1::bytea AND e.purged_at IS NULL
+
+-- name: resend_url_changes
+-- The changes to a tenant's destinations that may include the URL, oldest first, with the old values. $1 tenant
+SELECT a.target, a.at, a.before
+FROM {schema}.destination x CROSS JOIN {schema}.audit a
+WHERE x.tenant = $1::text AND a.target = x.destination_id AND a.action = 'destination.change'
+  AND a.before LIKE '%"url"%'
+ORDER BY a.audit
+
+-- name: resend_receipts
+-- A destination's deliveries of an event: the seq, the state and when the last attempt started. A delivery counts as
+-- delivered if a corrected one replaced it, or if ledger retention has deleted it.
+-- $1 event_id $2 destination $3 the delivery_id that publishing gives that pair
+SELECT s.seq,
+       CASE WHEN EXISTS (SELECT 1 FROM {schema}.transition t WHERE t.seq = s.seq AND t.kind = 'corrected') THEN 2
+            ELSE s.disposition END,
+       (SELECT max(a.started_at) FROM {schema}.attempt a WHERE a.seq = s.seq)
+FROM {schema}.event e CROSS JOIN {schema}.delivery d CROSS JOIN {schema}.delivery_state s
+WHERE e.event_id = $1::bytea AND d.event_seq = e.event_seq AND d.destination || '' = $2::text AND s.seq = d.seq
+UNION ALL
+SELECT i.seq, 2, i.first_seen FROM {schema}.identity i WHERE i.delivery_id = $3::bytea AND i.purged_at IS NOT NULL
 
 -- name: resend_identity (postgres)
 -- $1 delivery_id $2 event_seq $3 now

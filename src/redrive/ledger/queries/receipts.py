@@ -1,0 +1,97 @@
+"""Finding the events that a destination's receiver already got through the tenant's other destinations.
+
+A receiver is identified by its URL, not by a destination's row. Each destination gives an event a different delivery
+ID, so the receiver cannot deduplicate across destinations.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from typing import Final, NamedTuple
+from urllib.parse import urlsplit
+
+from redrive.domain.delivery import Disposition
+from redrive.domain.effect import Verdict
+from redrive.domain.identity import from_text, webhook_delivery_id
+from redrive.ledger.queries import ambiguity
+from redrive.ledger.statements import sql
+from redrive.ledger.tables import destinations as registry
+from redrive.ledger.tables.destinations import DestinationRow
+from redrive.ledger.tx import Tx
+
+_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+_PENDING: Final = (Disposition.WAITING, Disposition.LEASED)
+_SUCCESSFUL: Final = (Disposition.DELIVERED, Disposition.NO_OP)
+
+
+class _Address(NamedTuple):
+    """A URL in comparable form. It has no scheme, because a move from HTTP to HTTPS keeps the receiver."""
+
+    server: tuple[bytes, int | None]
+    resource: tuple[str, str]
+
+
+def _address(url: str) -> _Address:
+    parts = urlsplit(url)
+    host = (parts.hostname or "").removesuffix(".").encode("idna")
+    port = None if parts.port == _DEFAULT_PORTS[parts.scheme] else parts.port
+    return _Address((host, port), (parts.path or "/", parts.query))
+
+
+class _Sibling(NamedTuple):
+    """Another destination of the tenant, and how its URLs compare with the receiver's."""
+
+    row: DestinationRow
+    has_same_url: bool
+    earlier_urls: list[tuple[int, bool]]
+    """When each earlier URL was replaced and whether it was on the receiver's server, oldest first."""
+
+    def verdict(self, tx: Tx, seq: int, disposition: int, attempted_at: int | None) -> Verdict:
+        """Return whether one of this destination's deliveries reached the receiver, or is going to."""
+        if disposition in _PENDING and self.has_same_url and not self.row.removed:
+            return Verdict.APPLIED
+        effect = _effect(tx, seq, disposition)
+        for replaced_at, had_same_server in self.earlier_urls:
+            if attempted_at is not None and attempted_at < replaced_at:
+                # The audit log omits the path and query of earlier URLs, because they may contain a token.
+                return Verdict.IN_DOUBT if had_same_server and effect is not Verdict.NONE else Verdict.NONE
+        return effect if self.has_same_url else Verdict.NONE
+
+
+def _effect(tx: Tx, seq: int, disposition: int) -> Verdict:
+    if disposition in _SUCCESSFUL:
+        return Verdict.APPLIED
+    if disposition == Disposition.LEASED:
+        return Verdict.IN_DOUBT
+    return ambiguity.verdicts(tx, [seq])[seq].verdict
+
+
+class Receipts:
+    """The deliveries to a destination's URL through other destinations of its tenant. Valid for one transaction."""
+
+    def __init__(self, tx: Tx, destination: DestinationRow) -> None:
+        self._tx = tx
+        address = _address(destination.url)
+        earlier_urls: defaultdict[str, list[tuple[int, bool]]] = defaultdict(list)
+        for destination_id, at, before in tx.rows(sql("resend_url_changes"), (destination.tenant,)):
+            if url := json.loads(before).get("url"):
+                earlier_urls[destination_id].append((at, _address(url).server == address.server))
+        siblings = (
+            _Sibling(row, _address(row.url) == address, earlier_urls[row.destination_id])
+            for row in registry.listed(tx, destination.tenant)
+            if row.destination_id != destination.destination_id
+        )
+        self._siblings = [
+            sibling for sibling in siblings if sibling.has_same_url or any(same for _, same in sibling.earlier_urls)
+        ]
+
+    def verdict(self, event: str) -> Verdict:
+        """Return whether the receiver got the event with this ``evt_`` ID. A pending delivery counts as received."""
+        event_id, verdicts = from_text("evt", event), set[Verdict]()
+        for sibling in self._siblings:
+            tenant, destination_id = sibling.row.tenant, sibling.row.destination_id
+            published = webhook_delivery_id(tenant, event_id, destination_id)
+            deliveries = self._tx.rows(sql("resend_receipts"), (event_id, destination_id, published))
+            verdicts.update(sibling.verdict(self._tx, *delivery) for delivery in deliveries)
+        return next((verdict for verdict in (Verdict.APPLIED, Verdict.IN_DOUBT) if verdict in verdicts), Verdict.NONE)
