@@ -4,7 +4,8 @@
     uvicorn shop:api                        # in one terminal
     redrive worker --app shop:jobs          # in another
 
-The customer and the job are committed in one transaction (a transactional outbox).
+The customer and the job are committed in one transaction (a transactional outbox). Because the shop and the ledger
+share a database, migrate the shop with alembic_env.py, which keeps Alembic from dropping the ledger's tables.
 """
 
 from __future__ import annotations
