@@ -149,7 +149,7 @@ def download(visit: Visit) -> Response:
                 return
 
     named = {"content-disposition": f'attachment; filename="{view.id}.csv"'}
-    columns = [each.name for each in fields(Item) if view.is_resend or each.name not in ("event", "original")]
+    columns = [each.name for each in fields(Item)]
     return StreamingResponse(csv_lines(items(), columns), media_type="text/csv; charset=utf-8", headers=named)
 
 

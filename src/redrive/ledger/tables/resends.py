@@ -48,6 +48,12 @@ def planned(tx: Tx, redrive: RedriveView) -> Iterator[tuple[Copy, str]]:
             yield Copy(event, destination, original), state
 
 
+def origin(tx: Tx, event: str, destination: str) -> tuple[str, str | None]:
+    """Return an item's tenant, and the event ID that the publisher supplied unless ledger retention has deleted it."""
+    tenant, event_key = tx.rows(sql("resend_origin"), (from_text("evt", event), destination))[0]
+    return tenant, event_key
+
+
 def lock_events(tx: Tx, events: Iterable[str]) -> None:
     """Lock events, so that ledger retention cannot delete their payloads and no other backfill can send them."""
     seqs = {row[0] for event in events for row in tx.rows(sql("event_find"), (from_text("evt", event),))}
