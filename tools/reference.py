@@ -39,6 +39,7 @@ PACKAGES = (
     "redrive.client",
     "redrive.console",
     "redrive.api",
+    "redrive.contrib.alembic",
     "redrive.contrib.sentry",
 )
 BLOCK = re.compile(r"(<!-- generated: (\w+) ?(\S*) -->\n).*?(<!-- end -->)", re.DOTALL)

@@ -28,7 +28,7 @@ import os, signal, time
 from redrive import NoOp, Permanent, Policy, Redrive, Retry
 
 app = Redrive(worker=__import__("redrive.worker.settings", fromlist=["x"]).WorkerSettings(lease_s=1.0, reap_s=0.05))
-QUICK = Policy(max_attempts=3, base=1000, cap=10000)
+QUICK = Policy(max_attempts=3, base="1ms", cap="10ms")
 
 
 @app.handler("work", policy=QUICK)

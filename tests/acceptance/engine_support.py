@@ -27,7 +27,7 @@ from redrive.worker.settings import WorkerSettings
 
 MS = 1000
 """Microseconds in a millisecond."""
-FAST = Policy(max_attempts=3, base=MS, cap=5 * MS)
+FAST = Policy(max_attempts=3, base="1ms", cap="5ms")
 """Three attempts, milliseconds apart."""
 ONCE = Policy(max_attempts=1)
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
@@ -295,7 +295,7 @@ def opened(*ports: int) -> AddressPolicy:
     return AddressPolicy.build(["127.0.0.0/8"], ports, True)
 
 
-HOOKS = Policy(max_attempts=4, base=MS, cap=5 * MS, retry_after_cap=60_000_000)
+HOOKS = Policy(max_attempts=4, base="1ms", cap="5ms", retry_after_cap=60_000_000)
 
 
 def settings(url: str, **options: Any) -> DestinationSettings:

@@ -17,7 +17,7 @@ from redrive.domain.ports import Wants
 from redrive.runtime.runner import Rest
 from redrive.worker.settings import WorkerSettings
 
-POLICY = Policy(max_attempts=3, base=1000, cap=5000)
+POLICY = Policy(max_attempts=3, base="1ms", cap="5ms")
 LATER = Policy(max_attempts=2, base=3_600_000_000, cap=3_600_000_000)
 QUICK = WorkerSettings(slots=10, lease_s=2.0, reap_s=0.05, poll_s=0.5, drain_s=5.0)
 Route = tuple[str, int]

@@ -10,7 +10,7 @@ import sentry_sdk
 from redrive import NoOp, Policy, Redrive, Retry, Unknown
 from redrive.contrib.sentry import instrument
 
-TWICE = Policy(max_attempts=2, base=1000, cap=1000)
+TWICE = Policy(max_attempts=2, base="1ms", cap="1ms")
 events = []
 
 

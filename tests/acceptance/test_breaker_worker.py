@@ -41,7 +41,7 @@ from redrive.webhooks.sender import Sender
 from redrive.worker.settings import WorkerSettings
 
 RULES = BreakerRules(volume=5, open_us=300 * MS, open_most_us=300 * MS)
-POLICY = Policy(max_attempts=100, base=200 * MS, cap=300 * MS)
+POLICY = Policy(max_attempts=100, base="200ms", cap="300ms")
 ACME = Gate(GateKind.DESTINATION, "acme")
 
 
@@ -179,7 +179,7 @@ def test_a_receiver_that_takes_so_many_a_second_gets_all_of_them_at_its_pace(tmp
             return 200 if taken[second] <= most else 429
 
     with Receiver(answer) as receiver, made(tmp_path, address_policy=opened(receiver.port)) as app:
-        app.destinations.add("a", settings(receiver.url("/a"), secrets=(), policy=Policy(max_attempts=2, base=MS)))
+        app.destinations.add("a", settings(receiver.url("/a"), secrets=(), policy=Policy(max_attempts=2, base="1ms")))
         ids = [app.publish("order.paid", n, event_id=n).deliveries[0] for n in range(100)]
         drain(app)
         assert {seen(app, one).disposition for one in ids} == {"delivered"}
@@ -223,7 +223,7 @@ def test_a_refused_credential_keeps_the_others_back_until_it_is_mended(
 def test_switched_off_breakers_never_open(tmp_path: Path) -> None:
     with made(tmp_path, BreakerRules(enabled=False, volume=1)) as app:
 
-        @app.handler("job", policy=Policy(max_attempts=3, base=MS, cap=2 * MS))
+        @app.handler("job", policy=Policy(max_attempts=3, base="1ms", cap="2ms"))
         async def job(context: Context, payload: int) -> None:
             raise RuntimeError("down")
 
@@ -238,7 +238,7 @@ def test_switched_off_breakers_never_open(tmp_path: Path) -> None:
 @pytest.mark.full_except("refused")
 def test_what_says_nothing_of_a_destinations_health_opens_nothing(tmp_path: Path, kind: str) -> None:
     answers: dict[str, Reply] = {"retry": 429, "refused": 404}
-    policy = Policy(max_attempts=3, base=MS, cap=2 * MS, max_age=2_000 * MS)
+    policy = Policy(max_attempts=3, base="1ms", cap="2ms", max_age=2_000 * MS)
     with Receiver(lambda got, number: answers[kind]) as receiver:
         rules = BreakerRules(volume=1, share=0.01)
         with made(tmp_path, rules, address_policy=opened(receiver.port)) as app:
@@ -324,7 +324,7 @@ def test_what_has_not_started_at_a_credentials_other_destinations_goes_back_too(
 def test_a_block_is_no_longer_than_the_policy_lets_a_target_ask(tmp_path: Path) -> None:
     """A target that asks for an hour under a policy that grants 300 ms: soon tried again, by this worker too."""
     calls: list[float] = []
-    policy = Policy(max_attempts=5, base=MS, cap=2 * MS, retry_after_cap=300 * MS)
+    policy = Policy(max_attempts=5, base="1ms", cap="2ms", retry_after_cap="300ms")
     with made(tmp_path) as app:
 
         @app.handler("job", policy=policy)

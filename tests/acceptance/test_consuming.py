@@ -31,7 +31,7 @@ from redrive.worker.settings import WorkerSettings
 app = Redrive(worker=WorkerSettings(lease_s=1.0, reap_s=0.05))
 
 
-@app.handler("ship", policy=Policy(max_attempts=30, base=1000, cap=10_000))
+@app.handler("ship", policy=Policy(max_attempts=30, base="1ms", cap="10ms"))
 async def ship(ctx, payload):
     with open("shipped", "a") as file:
         file.write(f"{payload} {ctx.delivery_id}\\n")

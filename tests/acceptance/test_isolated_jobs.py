@@ -36,7 +36,7 @@ def middleware(ctx, payload):
     Path(f"middleware-{os.getpid()}").touch()
     yield
 
-@app.handler("job", isolate=True, store_result=True, policy=Policy(max_attempts=2, base=1000))
+@app.handler("job", isolate=True, store_result=True, policy=Policy(max_attempts=2, base="1ms"))
 @app.handler("timed", isolate=True, timeout=2, unknown="hold")
 def job(ctx, action):
     if action == "hang" and ctx.attempt == 1:

@@ -141,7 +141,7 @@ def test_so_does_that_of_a_webhook(tmp_path: Path) -> None:
         async def ask(sent: Any) -> Any:
             return next(answers)
 
-        patient = Policy(max_attempts=len(ANSWERS) + 1, base=1000, cap=1000, on_unknown=OnUnknown.CONFIRM)
+        patient = Policy(max_attempts=len(ANSWERS) + 1, base="1ms", cap="1ms", on_unknown=OnUnknown.CONFIRM)
         app.destinations.add("a", settings(receiver.url("/a"), secrets=(), policy=patient, confirm="ask"))
         it = app.publish("order.paid", {}, event_id=1).deliveries[0]
         drain(app)

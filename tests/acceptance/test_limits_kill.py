@@ -26,7 +26,7 @@ from redrive.ledger.integrity.verify import verify
 PLACES, WORKERS, HITS = 5, 3, 6
 ENOUGH = 60
 LEASE_S = 0.6
-POLICY = Policy(max_attempts=20, base=1000, cap=10_000)
+POLICY = Policy(max_attempts=20, base="1ms", cap="10ms")
 DEPENDENCY = Gate(GateKind.DESTINATION, "dependency")
 APP = f"""
 import asyncio
@@ -38,7 +38,7 @@ settings = WorkerSettings(slots=8, lease_s={LEASE_S}, reap_s=0.05, poll_s=0.2, d
 app = Redrive(URL, worker=settings)
 
 
-@app.handler("work", policy=Policy(max_attempts=20, base=1000, cap=10_000))
+@app.handler("work", policy=Policy(max_attempts=20, base="1ms", cap="10ms"))
 async def work(ctx, payload):
     await asyncio.sleep(payload)
 """

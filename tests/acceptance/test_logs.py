@@ -43,7 +43,7 @@ def card(ctx, payload):
     raise ValueError(f"cannot charge {payload}")
 
 
-@app.handler("late", policy=Policy(max_attempts=2, base=1000, cap=1000))
+@app.handler("late", policy=Policy(max_attempts=2, base="1ms", cap="1ms"))
 async def late(ctx, payload):
     if ctx.attempt == 1:
         raise KeyError(payload["card"])

@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 from tests.acceptance.engine_support import (
     FAST,
-    MS,
     assert_verified,
     attempts,
     faulty,
@@ -186,7 +185,7 @@ def test_a_pause_after_the_confirm_function_said_no_costs_no_attempt(
                 await asyncio.to_thread(app.operations.pausing.pause, gate, reason="something is wrong")
             return False
 
-        @app.handler("job", policy=Policy(max_attempts=2, base=MS, cap=MS), unknown="confirm", confirm=there)
+        @app.handler("job", policy=Policy(max_attempts=2, base="1ms", cap="1ms"), unknown="confirm", confirm=there)
         def job(context: Context, payload: Any) -> None:
             ran.append(context.attempt)
             if context.attempt == 1:
@@ -220,7 +219,7 @@ def test_what_was_ruled_out_is_on_record_though_the_lease_ran_out_meanwhile(tmp_
             await until(lambda: not context.holds_lease())
             return False
 
-        @app.handler("job", policy=Policy(max_attempts=2, base=MS, cap=MS), unknown="confirm", confirm=there)
+        @app.handler("job", policy=Policy(max_attempts=2, base="1ms", cap="1ms"), unknown="confirm", confirm=there)
         async def job(context: Context, payload: Any) -> None:
             raise Unknown
 

@@ -19,14 +19,16 @@ from redrive.errors import LedgerVersion
 from redrive.ledger import opening
 
 SHOP = """
-import os, pathlib, signal
+import json, os, pathlib, signal
 from redrive import NoOp, Permanent, Policy, Redrive
 from redrive.worker.settings import WorkerSettings
 
 app = Redrive({url!r}, worker=WorkerSettings(slots=2, lease_s=1.0, reap_s=0.05, poll_s=0.1))
+# Early releases accept only integers, which from_spec reads without a warning.
+QUICK = Policy.from_spec(json.dumps(dict(json.loads(Policy().spec()), max_attempts=3, base=1_000, cap=10_000)))
 
 
-@app.handler("work", policy=Policy(max_attempts=3, base=1000, cap=10000))
+@app.handler("work", policy=QUICK)
 def work(ctx, payload):
     if payload == "nothing to do":
         raise NoOp

@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 from tests.acceptance.engine_support import (
     FAST,
-    MS,
     assert_verified,
     drain,
     faulty,
@@ -253,7 +252,7 @@ def test_an_uncharged_outcome_of_what_has_started_is_charged(
         assert tries(app, it) == [*charged, ("delivered", "ok")]
 
 
-CONFIRM = Policy(max_attempts=3, base=MS, cap=5 * MS, on_unknown=OnUnknown.CONFIRM)
+CONFIRM = Policy(max_attempts=3, base="1ms", cap="5ms", on_unknown=OnUnknown.CONFIRM)
 
 
 def test_a_secret_that_is_missing_is_found_before_anybody_is_asked(
@@ -359,7 +358,7 @@ def test_a_confirm_function_is_bounded_by_the_handlers_time(tmp_path: Path, kind
 
         @app.handler(
             "job",
-            policy=Policy(max_attempts=2, base=MS, cap=MS),
+            policy=Policy(max_attempts=2, base="1ms", cap="1ms"),
             timeout=0.1,
             unknown="confirm",
             confirm=sync if kind == "sync" else asynchronous,
@@ -396,7 +395,7 @@ def test_a_webhooks_confirm_function_is_bounded_by_the_total_time(tmp_path: Path
 
 def test_the_confirm_rule_is_the_one_that_the_work_was_granted(tmp_path: Path) -> None:
     """A release that dropped ``unknown="confirm"`` does not run again what was promised to be asked about."""
-    granted = Policy(max_attempts=3, base=MS, cap=MS)
+    granted = Policy(max_attempts=3, base="1ms", cap="1ms")
     ran: list[str] = []
     with make(tmp_path) as old, make(tmp_path, init=False) as new, make(tmp_path, init=False) as last:
 
@@ -439,7 +438,7 @@ def test_a_confirm_that_rules_the_effect_out_leaves_nothing_ambiguous(tmp_path: 
 
         @app.handler(
             "job",
-            policy=Policy(max_attempts=2, base=MS, cap=MS),
+            policy=Policy(max_attempts=2, base="1ms", cap="1ms"),
             unknown="confirm",
             confirm=lambda context, payload: False,
         )

@@ -24,13 +24,14 @@ from redrive.errors import LedgerVersion
 
 ROOT = Path(__file__).parents[2]
 APP = """
-import os, pathlib, time
+import json, os, pathlib, time
 from redrive import Policy, Redrive, __version__
 from redrive.worker.settings import WorkerSettings
 
 WHO = os.environ["WHO"]
 app = Redrive({url!r}, worker=WorkerSettings(slots=1, lease_s=1.0, reap_s=0.05, poll_s=0.1))
-QUICK = Policy(max_attempts=3, base=1000, cap=10000)
+# Early releases accept only integers, which from_spec reads without a warning.
+QUICK = Policy.from_spec(json.dumps(dict(json.loads(Policy().spec()), max_attempts=3, base=1_000, cap=10_000)))
 
 
 @app.handler("meet", policy=QUICK)
@@ -53,7 +54,7 @@ def work(ctx, payload):
 if WHO == "new":
     app.handler("added", policy=QUICK)(work)
 """
-POLICY = Policy(max_attempts=3, base=1000, cap=10000)
+POLICY = Policy(max_attempts=3, base="1ms", cap="10ms")
 KEYS = ("a", 1, "1", ("a", 1), ("a", "1"), "\u00e9", "e\u0301", (0, True), -(2**63))
 IDENTITIES = f"""
 import json, sys

@@ -36,7 +36,7 @@ from redrive.worker.settings import WorkerSettings
 
 app = Redrive({url!r}, worker=WorkerSettings(slots=50, lease_s=1.0, reap_s=0.1, poll_s=0.5, drain_s=2.0))
 
-@app.handler("job", policy=Policy(max_attempts=3, base=20_000, cap=50_000))
+@app.handler("job", policy=Policy(max_attempts=3, base="20ms", cap="50ms"))
 async def job(context, payload):
     with open({log!r}, "a") as log:
         log.write(f"{{payload['n']}} {{os.getpid()}} {{context.attempt}}\\n")
@@ -61,7 +61,7 @@ class Shop:
         self.app.init()
 
     def enqueue(self, payloads: list[dict[str, Any]]) -> None:
-        policy = Policy(max_attempts=3, base=20_000, cap=50_000)
+        policy = Policy(max_attempts=3, base="20ms", cap="50ms")
         specs = [
             JobSpec("job", payload, key=payload["n"], tenant=payload.get("tenant", "default"), policy=policy)
             for payload in payloads
@@ -174,7 +174,7 @@ import os
 from redrive import Policy
 from shop_lib import app
 
-@app.handler("job", policy=Policy(max_attempts=3, base=20_000, cap=50_000))
+@app.handler("job", policy=Policy(max_attempts=3, base="20ms", cap="50ms"))
 async def job(context, payload):
     with open({log!r}, "a") as log:
         log.write(f"{{payload['n']}} {{os.getpid()}} {{context.attempt}}\\n")
@@ -304,7 +304,7 @@ def test_an_outcome_is_durable_before_the_next_suspect_can_take_it_down(tmp_path
     app.init()
     done: list[int] = []
 
-    @app.handler("job", policy=Policy(max_attempts=3, base=1000, cap=1000))
+    @app.handler("job", policy=Policy(max_attempts=3, base="1ms", cap="1ms"))
     async def job(context: Context, payload: Any) -> None:
         done.append(payload)
 
@@ -491,7 +491,7 @@ def test_a_worker_whose_application_cannot_be_found_attempts_alone_what_must_be(
     running: list[int] = []
     beside: dict[int, int] = {}
 
-    @app.handler("job", policy=Policy(max_attempts=3, base=20_000, cap=50_000))
+    @app.handler("job", policy=Policy(max_attempts=3, base="20ms", cap="50ms"))
     async def job(context: Context, payload: Any) -> None:
         running.append(payload)
         if context.attempt > 1:

@@ -19,7 +19,6 @@ import pytest
 from tests.acceptance.engine_support import (
     DEADLINE_S,
     FAST,
-    MS,
     Receiver,
     assert_verified,
     drain,
@@ -210,7 +209,7 @@ def test_without_heartbeats_the_lease_ends_by_the_holders_own_clock(tmp_path: Pa
     said: list[tuple[int, bool]] = []
     with make(tmp_path, worker=SHORT) as app, no_heartbeat(app) as again:
 
-        @app.handler("job", policy=Policy(max_attempts=2, base=MS))
+        @app.handler("job", policy=Policy(max_attempts=2, base="1ms"))
         async def job(context: Context, payload: Any) -> None:
             if context.fence == 1:
                 await asyncio.sleep(0.5)
@@ -228,7 +227,7 @@ def test_nothing_is_sent_under_a_lease_that_is_over(tmp_path: Path) -> None:
     """A process that was stopped for longer than its lease wakes up and must not send (O-32)."""
     with Receiver() as receiver, make(tmp_path, address_policy=opened(receiver.port), worker=SHORT) as app:
         blocked: list[int] = []
-        app.destinations.add("a", settings(receiver.url("/a"), secrets=(), policy=Policy(max_attempts=5, base=MS)))
+        app.destinations.add("a", settings(receiver.url("/a"), secrets=(), policy=Policy(max_attempts=5, base="1ms")))
 
         @app.handler("stop", policy=FAST)
         async def stop(context: Context, payload: Any) -> None:

@@ -14,7 +14,6 @@ from typing import Any
 
 import pytest
 from tests.acceptance.engine_support import (
-    MS,
     assert_verified,
     drain,
     environ,
@@ -142,7 +141,7 @@ def test_a_backlog_of_one_handler_does_not_starve_another(tmp_path: Path) -> Non
 def test_until_idle_waits_for_retries(tmp_path: Path) -> None:
     with make(tmp_path, random=lambda: 0.999) as app:
 
-        @app.handler("job", policy=Policy(max_attempts=3, base=150 * MS))
+        @app.handler("job", policy=Policy(max_attempts=3, base="150ms"))
         async def job(context: Context, payload: Any) -> None:
             if context.attempt < 3:
                 raise Retry

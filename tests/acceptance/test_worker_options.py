@@ -49,7 +49,7 @@ def app(tmp_path, monkeypatch):
     with Redrive() as app:
         app.init()
         for name in ("crash", "talk", "hold"):
-            app.handler(name, policy=Policy(max_attempts=2, base=1000, cap=1000))(lambda ctx, payload: None)
+            app.handler(name, policy=Policy(max_attempts=2, base="1ms", cap="1ms"))(lambda ctx, payload: None)
         yield app
 
 

@@ -23,7 +23,7 @@ from redrive.recovery.plans import Plans
 from redrive.recovery.preview import Selection
 from redrive.recovery.releases import Releases
 
-QUICK = Policy(max_attempts=2, base=1000, cap=1000)
+QUICK = Policy(max_attempts=2, base="1ms", cap="1ms")
 
 
 @pytest.fixture(params=["sqlite", "postgresql"])

@@ -191,7 +191,7 @@ def test_dead_letter_hooks_see_committed_failures_and_expiries(app):
         app.enqueue("work", key=letter.delivery)
 
     app.enqueue("work", "fail", key=1)
-    app.enqueue("absent", key=1, allow_unknown=True, policy=Policy(max_age="1ms", base=1000, cap=1000))
+    app.enqueue("absent", key=1, allow_unknown=True, policy=Policy(max_age="1ms", base="1ms", cap="1ms"))
     run(app)
     assert sorted(seen) == [("age_exhausted", "dead"), ("attempts_exhausted", "dead")]
     assert states(app) == {"dead": 2, "delivered": 2}

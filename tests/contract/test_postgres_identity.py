@@ -295,7 +295,7 @@ def test_names(sql: Sql, function: str, check: Callable[[object, str], object]) 
 
 def some_policy(rng: random.Random) -> Policy:
     def time(most: int) -> int:
-        return rng.randrange(1000, most) | 1  # odd: nobody means such a number as seconds
+        return rng.randrange(1_000_000, most) | 1  # odd and over a second, so that it does not look like seconds
 
     floor, cap = sorted((time(10**9), time(10**9)))
     return Policy(

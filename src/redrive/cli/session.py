@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib
 import sys
 import traceback
+import warnings
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -13,6 +14,7 @@ from redrive.cli.binding import bind
 from redrive.cli.output import Mode, Output
 from redrive.config.settings import Settings, load
 from redrive.domain.actor import Actor, Role
+from redrive.domain.units import UnitWarning
 from redrive.errors import ConfigError, Conflict
 
 if TYPE_CHECKING:
@@ -205,6 +207,8 @@ class Session:
         """Import ``module:attribute`` with the working directory on the path, as ``python -m`` would."""
         from redrive.app import Redrive
 
+        if not self.out.is_table:
+            warnings.simplefilter("ignore", UnitWarning)  # JSON output reserves stderr for one error document
         module_name, _, attribute = name.partition(":")
         here = str(Path.cwd())
         if here not in sys.path:

@@ -23,7 +23,7 @@ from redrive.recovery.dead_letters import Seen
 from redrive.recovery.plans import Item, Pacing, Plans
 from redrive.recovery.preview import Selection, Survey
 from redrive.recovery.releases import Releases
-from redrive.recovery.resend import Resend
+from redrive.recovery.resend import OVERRIDES, Resend
 
 _POLL_S: Final = 0.5
 
@@ -39,7 +39,8 @@ def _path(selection: Selection | Resend) -> str:
 def _wanted(selection: Selection | Resend) -> dict[str, Any]:
     if isinstance(selection, Resend):
         times = {name: iso(at) for name in ("since", "until") if (at := getattr(selection, name)) is not None}
-        return {**asdict(selection), **times, "deliveries": list(selection.deliveries) or None}
+        overrides = {name: getattr(selection, name) or None for name in OVERRIDES}  # unknown to older servers
+        return {**asdict(selection), **times, **overrides, "deliveries": list(selection.deliveries) or None}
     return {**_chosen(selection), "doubts_settled": selection.doubts_settled, "generations": selection.generations}
 
 

@@ -120,7 +120,7 @@ class Settings:
         recovery: Table of replay limits and approval rules.
         cleanup: Table of cleanup policies for your own database tables.
         queues: Table of queues on RabbitMQ, SQS, Redis streams or BullMQ.
-        tenant: Default tenant for commands.
+        tenant: Tenant of new work and destinations. If set, it also confines commands' IDs, names and filters.
         actor: Default name that commands record in the audit log.
         check_schemas: Reject events that fail their JSON Schema when they are published.
         console: Host and port on which ``redrive up`` serves the console. The value ``off`` disables it.

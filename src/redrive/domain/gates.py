@@ -13,9 +13,10 @@ import math
 import re
 from dataclasses import dataclass
 from typing import Final, NamedTuple
+from warnings import warn
 
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
-from redrive.domain.units import MINUTE
+from redrive.domain.units import MINUTE, UnitWarning, looks_like_seconds
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
 
@@ -104,6 +105,13 @@ class Rate:
         if not 1000 <= self.per_us <= 31 * 86_400_000_000:
             raise InvalidInput(
                 "the period of a rate must be 1 ms to 31 days", param="rate", hint="for example 10/s or 500/h"
+            )
+        if self.per_us % 1000 and looks_like_seconds(self.per_us):  # whole milliseconds are a plausible period
+            meant = f'for seconds, write Rate.parse("{self.tokens}/{self.per_us}s")'
+            warn(
+                f"the period of Rate({self.tokens}, {self.per_us}) is in microseconds: {meant}",
+                UnitWarning,
+                stacklevel=3,
             )
 
     @property

@@ -48,6 +48,8 @@ class LeftOut(enum.StrEnum):
     """The destination of a resend does not subscribe to the event type."""
     ALREADY_SENT = "already_sent"
     """The destination of a backfill already has a delivery of the event."""
+    ALREADY_RECEIVED = "already_received"
+    """The URL of a backfill's destination has received the event through another destination, or is about to."""
     PAYLOAD_DELETED = "payload_deleted"
     """Ledger retention has deleted the payload of the event to resend."""
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from typing import Any, Final, Self
+from warnings import warn
 
 from redrive.domain.actor import Role
 from redrive.domain.gates import Rate
-from redrive.domain.units import HOUR, MINUTE
+from redrive.domain.units import HOUR, MINUTE, UnitWarning, looks_like_seconds
 from redrive.domain.values import duration_us
 from redrive.errors import ConfigError, InvalidInput
 
@@ -51,6 +52,11 @@ class RecoveryRules:
     operator: Ceiling = field(default=Ceiling(5000, Rate(10, 1_000_000)))
     approver: Ceiling = field(default=Ceiling(100_000, Rate(100, 1_000_000)))
     approve_discard_over: int | None = None
+
+    def __post_init__(self) -> None:
+        if looks_like_seconds(self.good_for):
+            meant = f'for seconds, write RecoveryRules.parse({{"good_for": "{self.good_for}s"}})'
+            warn(f"good_for={self.good_for} is {self.good_for} microseconds: {meant}", UnitWarning, stacklevel=3)
 
     @classmethod
     def parse(cls, raw: RecoveryRules | Mapping[str, Any]) -> Self:

@@ -46,6 +46,7 @@ _WAITS: Final = {
     "expired": "it has expired and a worker has yet to dead-letter it",
     "held": "an operator put it on hold",
     "disabled": "its destination is disabled",
+    "secrets_expired": "its destination's signing secrets have expired",
     "in_line": "it is queued for a worker",
     "solo": "it needs an isolated process",
     "put_off": "it was deferred without using an attempt",

@@ -23,8 +23,10 @@ from redrive.ledger.queries import timeline
 from redrive.ledger.records import DeliveryView, Record, distance, span
 from redrive.ledger.statements import sql
 from redrive.ledger.stats.load import WORKERS
+from redrive.ledger.tables import destinations as registry
 from redrive.ledger.tables.destinations import REMOVED
 from redrive.ledger.tables.history import BY_OPERATOR
+from redrive.ledger.tables.secret_expiry import expired_at, rotation_hint
 from redrive.ledger.times import utc
 from redrive.ledger.tx import Tx
 
@@ -164,6 +166,9 @@ def _waiting(tx: Tx, now: int, seq: int, view: DeliveryView, names: Names) -> li
     disabled = _disabled(tx, now, view)
     if disabled is not None:
         found.append(_Ranked(FOREVER, 0, disabled))
+    unsigned = _secrets_expired(tx, now, view)
+    if unsigned is not None:
+        found.append(_Ranked(FOREVER, 1, unsigned))
     over = gates.over(tx, now, view.handler, view.destination, view.tenant)
     for one in over:
         found += _gate(tx, now, one, names)
@@ -208,6 +213,15 @@ def _disabled(tx: Tx, now: int, view: DeliveryView) -> Reason | None:
     text = f"destination {name} is disabled{begun}{because}{tried}; enable it with redrive destination enable {name}"
     text += "" if tenant == "default" else f" --tenant {shlex.quote(tenant)}"
     return Reason("disabled", text, since, probe_at, str(Gate(GateKind.DESTINATION, view.destination)))
+
+
+def _secrets_expired(tx: Tx, now: int, view: DeliveryView) -> Reason | None:
+    row = registry.find(tx, view.destination) if has_registered_destinations(view.handler) else None
+    if row is None or row.removed or (since := expired_at(row, now)) is None:
+        return None
+    text = f"the last signing secret of destination {row.name} expired {at(since, now)}, so nothing can be sent"
+    over = str(Gate(GateKind.DESTINATION, view.destination))
+    return Reason("secrets_expired", f"{text}; {rotation_hint(row.tenant, row.name)}", since, over=over)
 
 
 def _unserved(tx: Tx, now: int, view: DeliveryView) -> Reason | None:

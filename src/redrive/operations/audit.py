@@ -176,7 +176,8 @@ def csv_lines(records: Iterable[Record], names: Sequence[str] = AUDITED) -> Iter
     write(names)
     yield "\ufeff" + line()
     for record in records:
-        write([_cell(value) for value in record.as_dict().values()])
+        values = record.as_dict()
+        write([_cell(values[name]) for name in names])
         yield line()
 
 

@@ -111,7 +111,7 @@ class History:
                 TimelineEntry(
                     at, state, f"{_name(raw) or unknown} {_ENDED[state]}" + (f": {why}" if why else ""), {"why": why}
                 )
-                for raw, state, why, at, _ in tx.rows(sql("redrive_items"), (view.number, 0, 0, MOST))
+                for raw, state, why, at, *_ in tx.rows(sql("redrive_items"), (view.number, 0, 0, MOST))
                 if state in _ENDED
             ]
             told = sorted([*_audit_entries(tx, view.id, actor), *ended], key=lambda each: each.at)

@@ -26,7 +26,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.queries import timeline
 from redrive.ledger.records import Record, iso
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import redrives
+from redrive.ledger.tables import redrives, resends
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import LetterStanding, RedriveView
 from redrive.ledger.tx import Row, Tx
@@ -90,9 +90,13 @@ class Item(Record):
     in_doubt: bool
     """Whether the delivery may already have taken effect when the plan was created."""
     event: str | None = None
-    """In a resend, the ``evt_`` ID."""
+    """The ``evt_`` ID of a webhook's event."""
     original: str | None = None
     """In a resend other than a backfill, the ID of the delivery that is sent again."""
+    tenant: str | None = None
+    """The delivery's tenant, or None if ledger retention has deleted a replayed delivery."""
+    event_id: str | None = None
+    """The event ID that the publisher supplied, or None for a job or if ledger retention has deleted it."""
 
 
 class Plans:
@@ -322,8 +326,8 @@ class Plans:
             return self._ledger.read_sync(lambda tx: _resend_items(tx, view, int(more), limit))
         rows = self._ledger.read_sync(query)
         items = [
-            Item(None if raw is None else to_text("dlv", bytes(raw)), state, why, at, bool(in_doubt))
-            for raw, state, why, at, in_doubt in rows[:limit]
+            Item(_id("dlv", delivery), state, why, at, bool(in_doubt), _id("evt", event), None, tenant, event_id)
+            for delivery, state, why, at, in_doubt, event, tenant, event_id in rows[:limit]
         ]
         if len(rows) <= limit:
             return items, None
@@ -458,12 +462,16 @@ def _freeze(tx: Tx, now: int, *, number: int, letters: Sequence[tuple[int, int, 
     tx.run(sql("redrive_items_insert"), (number, items))
 
 
+def _id(prefix: str, raw: bytes | None) -> str | None:
+    return None if raw is None else to_text(prefix, bytes(raw))
+
+
 def _resend_items(tx: Tx, view: RedriveView, after: int, limit: int) -> tuple[list[Item], str | None]:
     """Return the page that follows a resend's first ``after`` items, and the next page's cursor."""
     rows = tx.rows(sql("resend_items"), (view.number, after, limit))
     items = [
-        Item(raw and to_text("dlv", bytes(raw)), state, why, at, False, event, original)
-        for event, _, original, raw, state, why, at in rows
+        Item(_id("dlv", delivery), state, why, at, False, event, original, *resends.origin(tx, event, destination))
+        for event, destination, original, delivery, state, why, at in rows
     ]
     return items, f".{after + limit}" if after + limit < view.selected else None
 

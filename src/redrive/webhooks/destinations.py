@@ -31,6 +31,7 @@ from redrive.webhooks.model import load as load
 from redrive.webhooks.privileged_settings import may_set_all, permit_settings
 from redrive.webhooks.removal import Removal
 from redrive.webhooks.schemas import Schemas
+from redrive.webhooks.secret_checks import refuse_malformed_secrets
 from redrive.webhooks.settings import DestinationSettings, SigningSecret
 from redrive.webhooks.switching import CHUNK as CHUNK
 from redrive.webhooks.switching import ENGINE as ENGINE
@@ -40,11 +41,11 @@ if TYPE_CHECKING:
     from redrive.webhooks.probe import Tried
 
 
-def _differences(tx: Tx, row: DestinationRow, new: DestinationSettings) -> tuple[str | None, str]:
+def _readable_settings(tx: Tx, row: DestinationRow) -> DestinationSettings | None:
     try:
-        return differences(load(tx, row).settings, new)
+        return load(tx, row).settings
     except InvalidInput:  # settings stored by another version may be unreadable, but can be replaced
-        return None, described(new)
+        return None
 
 
 def _check_not_removed(destination: Destination | DestinationRow) -> None:
@@ -123,6 +124,7 @@ class Destinations:
             raise _masked_url()
         permit_settings(actor, DestinationSettings(settings.url), settings)
         settings.target(self._guard)
+        refuse_malformed_secrets(settings)
         destination_id = to_text("dst", secrets.token_bytes(16))
 
         def write(tx: Tx, now: int) -> Destination:
@@ -244,7 +246,9 @@ class Destinations:
             if not may_set_all(actor):  # only an admin can replace settings that this version cannot read
                 permit_settings(actor, load(tx, row).settings, settings)
             settings.target(self._guard)
-            before, after = _differences(tx, row, settings)
+            previous = _readable_settings(tx, row)
+            refuse_malformed_secrets(settings, previous)  # after the privilege check, because it reads the secrets
+            before, after = (None, described(settings)) if previous is None else differences(previous, settings)
             new = row._replace(scope=settings.scope, url=settings.url, settings=settings.to_json(), updated_at=now)
             registry.update(tx, new, settings.event_types, settings.policy)
             registry.set_credential(tx, row.destination_id, settings.credential_scope)
@@ -453,7 +457,7 @@ class Destinations:
         Raises:
             ForbiddenAddress: SSRF protection blocks the URL.
             NotFound: The destination does not exist.
-            SecretUnavailable: One of the destination's secrets cannot be read.
+            SecretUnavailable: One of the destination's secrets cannot be read, or all have expired.
         """
         from redrive.webhooks.probe import test
 

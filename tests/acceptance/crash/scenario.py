@@ -92,10 +92,10 @@ class Scenario:
     def policy(self) -> Policy:
         return Policy(
             max_attempts=self.max_attempts,
-            base=20 * MILLISECOND,
+            base="20ms",
             factor=2.0,
-            cap=200 * MILLISECOND,
-            floor=10 * MILLISECOND,
+            cap="200ms",
+            floor="10ms",
             jitter=Jitter.EQUAL,
         )
 

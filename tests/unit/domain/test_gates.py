@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from redrive.domain import gates
 from redrive.domain.gates import MAX_TOKENS, Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
+from redrive.domain.units import Microseconds
 from redrive.errors import InvalidInput
 
 NOW = 1_800_000_000_000_000
@@ -51,8 +52,8 @@ def test_a_rate_has_bounds(text: str) -> None:
         Rate.parse(text)
 
 
-rates = st.builds(Rate, st.integers(1, MAX_TOKENS), st.integers(1000, 31 * 86_400_000_000))
-sound_rates = st.builds(Rate, st.integers(1, MAX_TOKENS), st.integers(1000, 86_400_000_000))
+rates = st.builds(Rate, st.integers(1, MAX_TOKENS), st.integers(1000, 31 * 86_400_000_000).map(Microseconds))
+sound_rates = st.builds(Rate, st.integers(1, MAX_TOKENS), st.integers(1000, 86_400_000_000).map(Microseconds))
 
 
 @given(rates)

@@ -15,7 +15,7 @@ from redrive.domain.release import CANARY, HALT_PERCENT
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.recovery.plans import RATE, Pacing, Plans
 from redrive.recovery.preview import Survey
-from redrive.recovery.resend import FILTERS, Resend
+from redrive.recovery.resend import FILTERS, OVERRIDES, Resend
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,13 +29,20 @@ class ResendSelection(TenantFilter):
     since: Annotated[Past, says("Only events accepted at or after this timestamp, or an age such as `2h`.")] = None
     until: Annotated[Past, says("Only events accepted before this timestamp, or an age such as `2h`.")] = None
     backfill: Annotated[bool, says("Select the events that `destination` has not received.")] = False
+    include_received: Annotated[
+        bool, says("In a backfill, also select the events that the same URL received through another destination.")
+    ] = False
+    doubts_settled: Annotated[
+        bool, says("In a backfill, also select the events that the same URL may have received through another one.")
+    ] = False
 
 
 def _selection(caller: Caller, given: ResendSelection) -> Resend:
     filters = {name: value for name in FILTERS if (value := getattr(given, name)) is not None}
     if given.deliveries and given.tenant is not None:  # the IDs must belong to that tenant
         caller.actor = caller.actor.within(filters.pop("tenant"))
-    return Resend(deliveries=given.deliveries, backfill=given.backfill, **filters)
+    overrides = {name: getattr(given, name) for name in OVERRIDES}
+    return Resend(deliveries=given.deliveries, backfill=given.backfill, **overrides, **filters)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

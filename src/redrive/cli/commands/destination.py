@@ -381,6 +381,8 @@ def _secrets(found: Destination, now: int) -> str:
         for secret in found.settings.secrets
         if secret.until is None or secret.until > now
     ]
+    if found.settings.secrets and not shown:
+        return "every secret has expired: deliveries are deferred until you run redrive destination rotate-secret"
     return "\n".join(shown) or "nothing: requests are not signed"
 
 

@@ -119,7 +119,8 @@ def show(session: Session, redrive: Redrive) -> int | None:
         for g in shown["groups"]
     ]
     if view.is_resend:
-        show_resend(session, shown, view.rate, backfill=view.selection["backfill"])
+        is_first_copy = view.selection["backfill"] and not view.selection.get("include_received")
+        show_resend(session, shown, view.rate, backfill=is_first_copy)
     else:
         out.table(("DESTINATION", "LAST REASON", *COUNTS), rows, right=COUNTS)
         show_sample(session, shown["sample"], view.created_at)

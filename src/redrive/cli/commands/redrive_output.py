@@ -47,6 +47,7 @@ WHY: Final[Mapping[str, str]] = {
     LeftOut.NOT_DELIVERED: "have not been delivered",
     LeftOut.UNSUBSCRIBED: "have an event type that the destination does not subscribe to",
     LeftOut.ALREADY_SENT: "already have a delivery to this destination",
+    LeftOut.ALREADY_RECEIVED: "were sent to this URL by another destination: to repeat them, pass --include-received",
     LeftOut.PAYLOAD_DELETED: "have a payload that ledger retention has deleted",
 }
 _SKIPPED: Final[Mapping[str, str]] = {

@@ -136,10 +136,13 @@ def check(session: Session) -> int | None:
     Suggests a fix for each problem and changes nothing. Exits with 1 if a check fails.
     """
     from redrive.ledger import opening
+    from redrive.webhooks.secret_checks import check_expiry
 
     consumes = any(queue.consume for queue in (session.settings.queues or {}).values())
     app = session.app(handlers=consumes)
     found = [*opening.look(app.url, app.environment), retention(app.retention), _authorities()]
+    if all(finding.state != "failed" for finding in found):
+        found += check_expiry(app.ledger)
     if app.mechanism != DATABASE:
         found.append(asyncio.run(broker.check(app.mechanism, app.environment)))
     if app.queues:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from redrive.domain.policy import Policy
-from redrive.domain.units import HOUR
+from redrive.domain.units import HOUR, Microseconds
 from redrive.insight.tuning.history import Fate
 from redrive.insight.tuning.recovery import AGES_US, EXHAUSTED, MIN_INCIDENTS, Recovery, age_bracket
 from redrive.insight.tuning.survival import EPSILON, interval
@@ -58,7 +58,8 @@ class Budget(Record):
 
     def applied_to(self, policy: Policy) -> Policy:
         """Return ``policy`` with this budget."""
-        return replace(policy, max_attempts=self.max_attempts, cap=self.cap_us, max_age=self.max_age_us)
+        cap, max_age = Microseconds(self.cap_us), Microseconds(self.max_age_us)
+        return replace(policy, max_attempts=self.max_attempts, cap=cap, max_age=max_age)
 
 
 @dataclass(frozen=True, slots=True)

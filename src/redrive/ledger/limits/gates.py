@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 from redrive.domain import gates
 from redrive.domain.gates import Breaker, Gate, GateKind, Limit, Rate, WhenFull
 from redrive.domain.handlers import has_registered_destinations
+from redrive.domain.units import Microseconds
 from redrive.domain.values import check_label
 from redrive.errors import Conflict, InvalidInput, NotFound
 from redrive.ledger.limits.gate_names import called
@@ -69,7 +70,7 @@ class StoredGate(NamedTuple):
 
     @property
     def rate(self) -> Rate | None:
-        return None if self.tokens is None or self.per_us is None else Rate(self.tokens, self.per_us)
+        return None if self.tokens is None or self.per_us is None else Rate(self.tokens, Microseconds(self.per_us))
 
     @property
     def limit(self) -> Limit:

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from redrive.domain.delivery import Cause, DeadLetterState, Disposition, Hold
 from redrive.domain.outcome import Category
+from redrive.domain.units import warn_of_unix_seconds
 from redrive.errors import InvalidInput
 from redrive.ledger.times import iso
 
@@ -62,6 +63,9 @@ class _KeywordFilters:
     """The last exception's location: ``FILE``, ``FILE:LINE``, ``FILE:LINE in FUNCTION``, or ``-`` for none."""
     response_lost: bool | None = None
     """Whether the delivery is ambiguous because an attempt's result was lost, as opposed to a reported failure."""
+
+    def __post_init__(self) -> None:
+        warn_of_unix_seconds(self, "since", "until", "accepted_since", "accepted_until", "dead_since", "dead_until")
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,3 +224,6 @@ class AuditFilter:
     source: str | None = None
     since: int | None = None
     until: int | None = None
+
+    def __post_init__(self) -> None:
+        warn_of_unix_seconds(self, "since", "until")

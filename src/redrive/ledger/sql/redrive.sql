@@ -299,10 +299,11 @@ GROUP BY i.state, i.why ORDER BY count(*) DESC, i.why
 
 -- name: redrive_items
 -- A page of items with their delivery IDs (null after a purge). $1 redrive $2 after this dead letter $3 offset $4 limit
-SELECT n.delivery_id, i.state, i.why, i.at, i.ambiguous
+SELECT n.delivery_id, i.state, i.why, i.at, i.ambiguous, e.event_id, n.tenant, e.event_key
 FROM (SELECT * FROM {schema}.redrive_item WHERE redrive = $1::bigint AND dead_letter > $2::bigint
       ORDER BY dead_letter LIMIT $4::bigint OFFSET $3::bigint) i
 LEFT JOIN {schema}.delivery n ON n.seq = i.seq
+LEFT JOIN {schema}.event e ON e.event_seq = n.event_seq
 ORDER BY i.dead_letter
 
 -- name: redrive_item_of

@@ -50,10 +50,20 @@ def look(url: str, environment: str) -> Iterator[Finding]:
         else:
             yield from checks.schema(migrate.migrations(), version)
         if version:
+            yield from _alembic(conn, path)
             with translated(path):
                 (stored,) = conn.execute(sql("clock_read")).fetchone()
             # A stored time in the past is normal: it is the time of the last write.
             yield checks.clock(min(0, wall_us() - stored), 0, "ledger time")
+
+
+def _alembic(conn: sqlite3.Connection, path: Path) -> Iterator[Finding]:
+    """Warn if Alembic manages the ledger's file, because its autogenerate drops the tables that it does not know."""
+    with translated(path):
+        objects = conn.execute(sql("schema_names")).fetchall()
+    if ("table", "alembic_version") in objects:
+        advice = "make sure that env.py sets include_name to redrive.contrib.alembic.ignore_redrive_tables(...)"
+        yield checks.warning("alembic", "manages this file, and by default drops the ledger's tables", advice)
 
 
 def _claim() -> Finding:

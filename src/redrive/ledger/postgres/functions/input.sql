@@ -135,7 +135,7 @@ BEGIN
 END
 $$;
 
--- Parse a policy duration: an interval string or a number of microseconds. As in domain/policy.py, warn if max_age
+-- Parse a policy duration: an interval string or a number of microseconds. As in domain/policy.py, warn if a number
 -- appears to be in seconds.
 CREATE OR REPLACE FUNCTION {schema}.policy_time(member json, param text) RETURNS bigint LANGUAGE plpgsql STABLE AS $$
 DECLARE
@@ -151,7 +151,7 @@ BEGIN
   END IF;
   IF us NOT BETWEEN 0 AND 316224000000000 THEN    -- 3660 days
     PERFORM {schema}.bad_input(param || ' is out of range', 'use a duration from zero to ten years');
-  ELSIF NOT is_text AND param LIKE '%max_age' AND us BETWEEN 1 AND 316224000 AND
+  ELSIF NOT is_text AND us BETWEEN 1 AND 316224000 AND
         (us < 1000000 OR us % CASE WHEN us % 1000 > 0 THEN 60 ELSE 86400 END = 0) THEN
     RAISE WARNING 'redrive: %=% is % microseconds', param, us, us
       USING HINT = 'write "' || us || 's" if seconds are meant, or "' || us || 'us"';
