@@ -10,7 +10,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from tests.acceptance.test_rolling_deploy import RELEASES, Release, this
+from tests.acceptance.test_rolling_deploy import LATEST, RELEASES, Release, this
 from tests.compatibility.record import extract
 from tests.services.postgres import PostgresServer
 
@@ -129,7 +129,7 @@ def fresh(postgres: PostgresServer) -> Iterator[dict[str, list[Any]]]:
 
 
 @pytest.mark.promise("deploy-earlier-ledger", "postgres-functions")
-@pytest.mark.full_except("0.4.0")
+@pytest.mark.full_except(LATEST)
 def test_an_earlier_releases_ledger_becomes_what_a_new_one_is(
     old: Release, new: Release, database: str, fresh: dict[str, list[Any]]
 ) -> None:
@@ -155,7 +155,7 @@ def test_an_earlier_releases_ledger_becomes_what_a_new_one_is(
 
 
 @pytest.mark.promise("postgres-functions")
-@pytest.mark.full_except("0.4.0")
+@pytest.mark.full_except(LATEST)
 def test_an_earlier_release_works_on_a_new_ledger_and_undoes_nothing(
     old: Release, database: str, fresh: dict[str, list[Any]]
 ) -> None:

@@ -8,14 +8,14 @@ import shutil
 import subprocess
 import sys
 import sysconfig
-import tomllib
 from collections.abc import Iterator
 from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
+from packaging.version import Version
 from tests.acceptance.cli_rig import Ran, finished, until
-from tests.compatibility.record import extract
+from tests.compatibility.record import commits, extract
 from tests.wording import mentions
 
 import redrive
@@ -161,13 +161,14 @@ def build(place: Path, release: dict[str, str]) -> Path:
     return wheel
 
 
-RELEASES = tomllib.loads((ROOT / "releases.toml").read_text(encoding="utf-8"))["release"]
+RELEASES = [{"version": version, "commit": commit} for version, commit in commits().items()]
+LATEST = max(commits(), key=Version)
 
 
 @pytest.fixture(scope="module", params=RELEASES, ids=lambda release: release["version"])
 def earlier(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[str, Path]:
     """(version, Python) of each earlier release, in an environment of its own with this one's dependencies."""
-    version: str = request.param["version"]
+    version = Version(request.param["version"]).public
     place = tmp_path_factory.mktemp("release")
     wheel = build(place, request.param)
     venv = place / "venv"
@@ -211,7 +212,7 @@ def new(folder: Path) -> Iterator[Release]:
 
 
 @pytest.mark.promise("identity-across-versions", "deploy-earlier-ledger")
-@pytest.mark.full_except("0.4.0")
+@pytest.mark.full_except(LATEST)
 def test_an_earlier_release_and_this_one_work_on_one_ledger(
     earlier: tuple[str, Path], old: Release, new: Release, folder: Path
 ) -> None:
@@ -258,7 +259,7 @@ def test_an_earlier_release_and_this_one_work_on_one_ledger(
 
 
 @pytest.mark.promise("deploy-old-worker-leaves")
-@pytest.mark.full_except("0.4.0")
+@pytest.mark.full_except(LATEST)
 def test_an_earlier_release_refuses_a_schema_that_a_later_one_broke(old: Release, new: Release, folder: Path) -> None:
     from tests.acceptance.fleet_support import plant_step
 

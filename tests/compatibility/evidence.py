@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import json
 import sys
+from pathlib import Path
 from typing import Any
+
+from tests.compatibility import transcript
 
 from redrive import Redrive
 
@@ -15,7 +18,7 @@ def read(app: Redrive) -> dict[str, Any]:
     found: dict[str, Any] = {
         view.id: {
             **view.as_dict(),
-            "payload": operations.payload(view.id)[1].decode(),
+            "payload": operations.payload(view.id)[1].decode(errors="backslashreplace"),
             "attempts": [one.as_dict() for one in operations.attempts(view.id)],
             "timeline": [one.as_dict() for one in operations.timeline(view.id)],
         }
@@ -39,6 +42,18 @@ def read(app: Redrive) -> dict[str, Any]:
         }
     plain: dict[str, Any] = json.loads(json.dumps(found))
     return plain
+
+
+def save(app: Redrive) -> None:
+    """Write a snapshot of the ledger to the working directory, for :func:`compare`."""
+    Path("snapshot.json").write_text(json.dumps(read(app)), encoding="utf-8")
+
+
+def compare(app: Redrive) -> None:
+    """Print the number of deliveries in the snapshot, and everything in it that the ledger now reports differently."""
+    snapshot = json.loads(Path("snapshot.json").read_text(encoding="utf-8"))
+    differences = list(transcript.missed("the ledger", snapshot, read(app)))
+    print(json.dumps({"deliveries": sum(name.startswith("dlv_") for name in snapshot), "differences": differences}))
 
 
 if __name__ == "__main__":

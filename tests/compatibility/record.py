@@ -5,6 +5,8 @@
 The release's folder here holds what a user of it has written: programs, ``redrive.toml``, and the commands of
 ``session.txt``, each after a ``$``. All else in it is made here, with the release's own source from the repository's
 history. Its commit is that of ``releases.toml`` unless another one is given.
+
+Sessions in subfolders are recorded by ``scenarios.py``.
 """
 
 from __future__ import annotations
@@ -103,10 +105,10 @@ def postgres_dump(server: PostgresServer, url: str) -> str:
     return f"SET check_function_bodies = false;\nSET search_path = '';\n{begin}{rest}"
 
 
-def run(source: Path, module: str, *arguments: str, told: str = "") -> str:
+def run(source: Path, module: str, *arguments: str, told: str = "", interpreter: str = sys.executable) -> str:
     """What a module of this folder prints when it runs with a release's own code."""
     return subprocess.run(
-        [sys.executable, "-P", "-m", f"tests.compatibility.{module}", *arguments],
+        [interpreter, "-P", "-m", f"tests.compatibility.{module}", *arguments],
         input=told,
         env={**os.environ, "PYTHONPATH": f"{source / 'src'}{os.pathsep}{ROOT}"},
         stdout=subprocess.PIPE,
@@ -134,10 +136,15 @@ def surface(source: Path, place: Path) -> None:
     called = {function.id for function in calls if isinstance(function, ast.Name)}
     asked = json.dumps({"imports": sorted(imports), "called": sorted(called)})
     told = json.loads(run(source, "surface", told=asked))
-    head = "# ruff: noqa\n# What the documentation of this release imports, and what is reached from there.\n"
-    (place / "library.pyi").write_text(head + told["library"], encoding="utf-8")
-    subprocess.run([sys.executable, "-m", "ruff", "format", "-q", place / "library.pyi"], cwd=ROOT, check=True)
+    write_library(place, told["library"])
     (place / "command_line.txt").write_text(told["command_line"], encoding="utf-8")
+
+
+def write_library(place: Path, library: str) -> None:
+    """Write a description of a Python interface to a folder's ``library.pyi``."""
+    head = "# ruff: noqa\n# What the documentation of this release imports, and what is reached from there.\n"
+    (place / "library.pyi").write_text(head + library, encoding="utf-8")
+    subprocess.run([sys.executable, "-m", "ruff", "format", "-q", place / "library.pyi"], cwd=ROOT, check=True)
 
 
 def documented(source: Path) -> Iterator[ast.Module]:

@@ -1,9 +1,12 @@
 """Plays what a user typed, as fast as one process can: ``python -m tests.compatibility.session < COMMANDS``.
 
 Each line is ``redrive ...`` or ``python FILE``. It runs in a copy of this process, which has imported redrive
-already, so that forty commands take seconds. ``... &`` is a server at ``$PORT``, which runs until the others are
-done. ``$ID`` is the delivery that was printed last, the first one of its command. ``$REPLAY`` and ``$TOKEN`` hold
-replay and token IDs in the same way. The results are written to stdout as one JSON document.
+already, so that forty commands take seconds. The results are written to stdout as one JSON document.
+
+- ``... &`` runs in the background until the other commands are done. A Python program must listen on ``$PORT``.
+- ``[released] ...`` runs with the source in ``$RELEASED_SOURCE`` if that is set, to mix two releases in one session.
+- ``$ID`` is the delivery that was printed last, the first one of its command. ``$REPLAY`` and ``$TOKEN`` hold replay
+  and token IDs in the same way.
 """
 
 from __future__ import annotations
@@ -33,6 +36,7 @@ import redrive
 
 SKIPPED = ("redrive.cli.solo", "redrive.contrib", "redrive.testing", "redrive.receiver")
 """They do something when they are imported, or need what a user may not have."""
+RELEASED = "[released] "
 
 
 def play(lines: list[str]) -> list[dict[str, Any]]:
@@ -46,21 +50,23 @@ def play(lines: list[str]) -> list[dict[str, Any]]:
         for variable, prefix in (("ID", "dlv"), ("REPLAY", "rdr"), ("TOKEN", "tok")):
             if done and (found := re.search(rf"\b{prefix}_[0-9a-z]{{8,}}", done[-1]["out"])):
                 os.environ[variable] = found[0]
-        words = [os.path.expandvars(word) for word in shlex.split(line.rstrip(" &"))]
+        words = [os.path.expandvars(word) for word in shlex.split(line.removeprefix(RELEASED).rstrip(" &"))]
         place = folder / str(number)
         child = os.fork()
         if child == 0:
-            become(words, place)
+            become(words, place, os.environ.get("RELEASED_SOURCE") if line.startswith(RELEASED) else None)
         done.append({"command": line, "status": 0, "out": "", "err": ""})
         if line.endswith("&"):
             background.append((child, done[-1], place))
-            wait_for(int(os.environ["PORT"]))
+            if words[0] == "python":
+                wait_for(int(os.environ["PORT"]))
             continue
         done[-1]["status"] = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
         tell(done[-1], place)
     for child, about, place in background:
         os.kill(child, signal.SIGTERM)
-        os.waitpid(child, 0)
+        status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+        about["status"] = status if about["command"].removeprefix(RELEASED).startswith("redrive") else 0
         tell(about, place)
     return done
 
@@ -100,13 +106,16 @@ def tell(about: dict[str, Any], place: Path) -> None:
     about["out"], about["err"] = (place.with_suffix(end).read_text(encoding="utf-8") for end in (".out", ".err"))
 
 
-def become(words: list[str], place: Path) -> None:
-    """Be this command, and nothing else, until the process ends."""
+def become(words: list[str], place: Path, source: str | None) -> None:
+    """Be this command, and nothing else, until the process ends. ``source`` selects another release."""
     for number, end in ((1, ".out"), (2, ".err")):
         file = os.open(place.with_suffix(end), os.O_WRONLY | os.O_CREAT)
         os.dup2(file, number)
     status: int | str | None = 0
     try:
+        if source is not None:
+            os.environ["PYTHONPATH"] = f"{source}{os.pathsep}{Path(__file__).parents[2]}"
+            os.execv(sys.executable, [sys.executable, *(["-m", *words] if words[0] == "redrive" else words[1:])])
         if words[0] == "redrive":
             sys.argv = words
             runpy.run_module("redrive", run_name="__main__")

@@ -68,10 +68,11 @@ class Member:
     gives: frozenset[type] = frozenset()
 
 
-def library(imports: Sequence[tuple[str, str]], called: set[str]) -> str:
+def library(imports: Sequence[tuple[str, str]], called: set[str], package: str = "redrive") -> str:
     """These (module, name) and every class that their users hand in or get back, which they import from its own module.
 
-    A class is shown with its constructor if users call it: those ``called``, and what a function takes.
+    A class is shown with its constructor if users call it: those ``called``, and what a function takes. Classes and
+    inherited members from outside ``package`` are left out.
     """
     imported = [(name, getattr(__import__(module, fromlist=[name]), name)) for module, name in imports]
     found = dict(imported)
@@ -79,11 +80,11 @@ def library(imports: Sequence[tuple[str, str]], called: set[str]) -> str:
     functions = {name: _function(name, value, None) for name, value in found.items() if inspect.isfunction(value)}
     built, before = {value for name, value in imported if name in called and inspect.isclass(value)}, -1
     while before != (before := len(classes) + len(built)):
-        bodies = {name: list(_members(one, one in built)) for name, one in classes.items()}
+        bodies = {name: list(_members(one, one in built, package)) for name, one in classes.items()}
         for member in [*functions.values(), *(member for body in bodies.values() for member in body)]:
             built |= member.takes
             for one in member.takes | member.gives:
-                if classes.setdefault(_label(one), one) is not one:
+                if one.__module__.startswith(package) and classes.setdefault(_label(one), one) is not one:
                     raise ValueError(f"two classes are called {_label(one)}")
     places = {(module, name) for module, name in imports} | {(one.__module__, one.__name__) for one in classes.values()}
     lines = [f"from {module} import {name}" for module, name in sorted(places)]
@@ -114,13 +115,13 @@ def _bases(one: type) -> list[str]:
     return [base.__name__ for base in (int, str) if issubclass(one, base)]
 
 
-def _members(one: type, built: bool) -> Iterator[Member]:
+def _members(one: type, built: bool, package: str) -> Iterator[Member]:
     """What users may say of it. What it inherits from redrive's own classes is its own."""
     if issubclass(one, Enum):
         yield from (Member(name, f"{name} = {plain(member.value)}") for name, member in one.__members__.items())
         return
     seen = set[str]()
-    for owner in [base for base in one.__mro__ if base.__module__.partition(".")[0] == "redrive"]:
+    for owner in [base for base in one.__mro__ if base.__module__.startswith(package)]:
         for name, value in _declared(owner).items():
             wanted = name in SPECIAL or (name == "__init__" and built) or not name.startswith("_")
             if wanted and name not in seen and not {name, f"{one.__name__}.{name}"} & INNER:

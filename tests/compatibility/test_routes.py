@@ -1,29 +1,38 @@
-"""The REST API keeps every released route, parameter, field, type and enum value."""
+"""The REST API keeps every released route, parameter, field, type and enum value, and accepts the same requests."""
 
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 from collections.abc import Iterator
+from functools import cache
 from typing import Any
 
 import pytest
 from tests.compatibility.record import ROOT, commits
 
+from redrive.api.openapi import openapi
+
 RELEASES = commits(since="0.3.0+35eea32")
+LOWER_BOUNDS = ("minimum", "minLength", "minItems")
+UPPER_BOUNDS = ("maximum", "maxLength", "maxItems")
+Node = dict[str, Any]
 
 
-def describe(document: dict[str, Any]) -> set[str]:
-    """Flatten an OpenAPI document to one line per fact that a client relies on, without its descriptions."""
+@cache
+def released(release: str) -> str:
+    return subprocess.check_output(["git", "show", f"{RELEASES[release]}:docs/openapi.json"], cwd=ROOT, text=True)
 
-    def walk(where: str, node: dict[str, Any], seen: tuple[str, ...] = ()) -> Iterator[str]:
-        yield where
+
+def nodes(document: Node) -> Iterator[tuple[str, Node]]:
+    """Yield every operation, parameter and schema with its location. References and alternatives share a location."""
+
+    def walk(where: str, node: Node, seen: tuple[str, ...] = ()) -> Iterator[tuple[str, Node]]:
+        yield where, node
         if (reference := node.get("$ref")) and reference not in seen:
             *_, section, name = reference.split("/")
             yield from walk(where, document["components"][section][name], (*seen, reference))
-        types = node.get("type", [])
-        yield from (f"{where}: {name}" for name in ([types] if isinstance(types, str) else types))
-        yield from (f"{where} = {value}" for value in node.get("enum", ()))
         children = [(f" {one['in']} {one['name']}", one) for one in node.get("parameters", ())]
         children += [(f" {key}", node[key]) for key in ("requestBody", "schema", "items") if key in node]
         for key in ("responses", "content", "properties"):
@@ -32,18 +41,98 @@ def describe(document: dict[str, Any]) -> set[str]:
         for suffix, child in children:
             yield from walk(where + suffix, child, seen)
 
-    return {
-        fact
-        for path, operations in document["paths"].items()
-        for method, operation in operations.items()
-        for fact in walk(f"{method} {path} ({operation['operationId']})", operation)
-    }
+    for path, operations in document["paths"].items():
+        for method, operation in operations.items():
+            yield from walk(f"{method} {path} ({operation['operationId']})", operation)
+
+
+def is_response(where: str) -> bool:
+    return re.search(r"\) \d", where) is not None
+
+
+def types(node: Node) -> list[str]:
+    names = node.get("type", [])
+    return [names] if isinstance(names, str) else names
+
+
+def guarantees(document: Node) -> set[str]:
+    """Flatten an OpenAPI document to one line per fact that a client relies on, without its descriptions."""
+    facts = set()
+    for where, node in nodes(document):
+        facts |= {where, *(f"{where}: {name}" for name in types(node))}
+        facts |= {f"{where} = {value}" for value in node.get("enum", ())}
+        facts |= {f"{where} has {key} {node[key]}" for key in ("default", "tags") if node.get(key) is not None}
+        if is_response(where):
+            facts |= {f"{where} always has {name}" for name in node.get("required", ())}
+        if "operationId" in node:
+            facts |= {
+                f"{where} needs the {role}" for role in re.findall(r"Requires the (\w+ role)", node["description"])
+            }
+    return facts
+
+
+def restrictions(before: Node, now: Node) -> Iterator[str]:
+    """Yield each new restriction on a released request, and each new type in a released response."""
+    earlier: dict[str, list[Node]] = {}
+    for where, node in nodes(before):
+        earlier.setdefault(where, []).append(node)
+    for where, node in nodes(now):
+        required = node.get("required")
+        old = earlier.get(where, [])
+        if is_response(where):
+            known = {name for each in old for name in types(each)}
+            yield from (f"{where} can be {name}" for name in types(node) if known and name not in known)
+        elif required is True:
+            if where.partition(")")[0] + ")" in earlier and not any(each.get("required") for each in old):
+                yield f"{where} is required"
+        elif same_type := [each for each in old if set(types(each)) & set(types(node)) - {"null"}]:
+            for name in required or ():
+                if not any(name in each.get("required", ()) for each in same_type):
+                    yield f"{where} {name} is required"
+            for key in node.keys() & {*LOWER_BOUNDS, *UPPER_BOUNDS, "pattern", "enum"}:
+                if not any(key in each and _is_as_wide(key, each[key], node[key]) for each in same_type):
+                    yield f"{where} has {key} {node[key]}"
+
+
+def _is_as_wide(key: str, before: Any, now: Any) -> bool:
+    if key == "enum":
+        return set(before) <= set(now)
+    return bool(now <= before if key in LOWER_BOUNDS else now >= before if key in UPPER_BOUNDS else now == before)
 
 
 @pytest.mark.promise("earlier-names")
 @pytest.mark.parametrize("release", RELEASES)
 def test_the_api_has_lost_nothing(release: str) -> None:
-    text = subprocess.check_output(["git", "show", f"{RELEASES[release]}:docs/openapi.json"], cwd=ROOT)
-    released = describe(json.loads(text))
-    assert "post /redrives (plan_redrive) requestBody application/json schema category = dns" in released
-    assert sorted(released - describe(json.loads((ROOT / "docs/openapi.json").read_bytes()))) == []
+    facts = guarantees(json.loads(released(release)))
+    assert "post /redrives (plan_redrive) requestBody application/json schema category = dns" in facts
+    assert sorted(facts - guarantees(openapi())) == []
+
+
+@pytest.mark.promise("earlier-names")
+def test_the_api_has_no_new_restrictions() -> None:
+    before, now = json.loads(released("0.6.0.dev0+1167db8")), openapi()
+    assert sorted(restrictions(before, now)) == []
+    assert before["components"]["schemas"].keys() <= now["components"]["schemas"].keys(), "generated clients use them"
+
+
+BODY = ("requestBody", "content", "application/json", "schema")
+
+
+@pytest.mark.parametrize(
+    ("path", "change", "ending"),
+    [
+        ((*BODY, "properties", "reason"), {"maxLength": 10}, "reason has maxLength 10"),
+        ((*BODY, "properties", "reason"), {"pattern": "^a"}, "reason has pattern ^a"),
+        (BODY, {"required": ["reason", "tenant"]}, "tenant is required"),
+        ((), {"parameters": [{"name": "tenant", "in": "query", "required": True}]}, "query tenant is required"),
+        (("responses", "200", *BODY[1:]), {"type": "null"}, "can be null"),
+    ],
+)
+def test_a_new_restriction_is_reported(path: tuple[str, ...], change: Node, ending: str) -> None:
+    before, now = (json.loads(released("0.5.0")) for _ in range(2))
+    node = now["paths"]["/sweeps/{sweep}/cancel"]["post"]
+    for key in path:
+        node = node[key]
+    node.update(change)
+    (restriction,) = restrictions(before, now)
+    assert restriction.endswith(ending)

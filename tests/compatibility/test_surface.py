@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import ast
+import subprocess
 from pathlib import Path
 
 import pytest
 from packaging.version import Version
-from tests.compatibility import differences, record, surface
+from tests.compatibility import differences, record, scenarios, surface
+from tests.compatibility.test_sessions import SOURCE
 
 from redrive.cli.main import app
 
@@ -72,6 +74,23 @@ def test_the_latest_release_keeps_its_interfaces_without_a_recording(tmp_path: P
     commands = (tmp_path / "command_line.txt").read_text(encoding="utf-8")
     assert dict(differences.library(library, today(library))).keys() <= {*_WIDER_ARGUMENTS, *_WIDER_ATTRIBUTES}
     assert list(differences.command_line(commands, surface.command_line(app))) == []
+
+
+@pytest.mark.promise("earlier-names")
+def test_the_django_interface_and_every_module_path_remain() -> None:
+    """Runs with Django 6, without which some modules cannot be imported."""
+    version = "0.6.0.dev0+1167db8"
+    listing = ["git", "ls-tree", "-r", "--name-only", f"{record.commits()[version]}:src"]
+    files = subprocess.check_output(listing, cwd=record.ROOT, text=True).splitlines()
+    modules = [
+        file.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
+        for file in files
+        if file.endswith(".py") and not file.endswith("__main__.py")
+    ]
+    assert "redrive.contrib.django.backend.calls" in modules
+    before = (record.HERE / version / "django" / "library.pyi").read_text(encoding="utf-8")
+    now = record.run(SOURCE.parent, "django_surface", "redrive", *modules, interpreter=scenarios.django6())
+    assert [sentence for item, sentence in differences.library(before, now)] == []
 
 
 @pytest.mark.parametrize(

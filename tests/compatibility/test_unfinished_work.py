@@ -11,7 +11,7 @@ from pathlib import Path
 
 import psycopg
 import pytest
-from tests.compatibility import evidence, transcript
+from tests.compatibility import evidence, record, transcript
 from tests.compatibility.test_ledgers import soon_after
 
 from redrive import WorkerSettings
@@ -22,10 +22,10 @@ BASELINE = Path(__file__).parent / "0.3.0+35eea32"
 SWEEPS = ("notes:2026-01-01T00:00Z", "uploads:2026-01-01T00:00Z")
 
 
-def check_upgrade(dialect: str, url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def check_upgrade(dialect: str, url: str, monkeypatch: pytest.MonkeyPatch, description: str | None = None) -> None:
     monkeypatch.setenv("REDRIVE_LEDGER", url)
     shop = runpy.run_path(str(BASELINE / "shop.py"), run_name="shop")
-    before = json.loads((BASELINE / f"{dialect}.json").read_text(encoding="utf-8"))
+    before = json.loads(description or (BASELINE / f"{dialect}.json").read_text(encoding="utf-8"))
 
     def column(query: str) -> list[object]:
         with shop["database"].connect() as db:
@@ -84,3 +84,21 @@ def test_unfinished_work_completes_on_postgresql(database: str, monkeypatch: pyt
     with psycopg.connect(database) as connection:
         connection.execute((BASELINE / "postgresql.sql").read_bytes())
     check_upgrade("postgresql", database, monkeypatch)
+
+
+@pytest.mark.promise("deploy-earlier-ledger")
+@pytest.mark.full
+@pytest.mark.parametrize("dialect", ["sqlite", "postgresql"])
+@pytest.mark.parametrize("build", record.commits(since="0.4.0"))
+def test_unfinished_work_of_a_later_build_completes(
+    build: str, dialect: str, database: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each build runs the baseline's session from its own source, and so installs its own tables for sweeps."""
+    source, project = tmp_path / "source", tmp_path / "project"
+    project.mkdir()
+    url = database if dialect == "postgresql" else f"sqlite:///{project}/shop.db"
+    record.extract(record.commits()[build], source)
+    transcript.lay_out(BASELINE, project)
+    commands = [step.command for step in transcript.read(BASELINE / "session.txt")]
+    transcript.play(commands, project, source / "src", {"REDRIVE_LEDGER": url})
+    check_upgrade(dialect, url, monkeypatch, record.run(source, "evidence", url))

@@ -15,11 +15,12 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import reduce
 from pathlib import Path
 from typing import Any, Final
 
+from tests.compatibility.session import RELEASED
 from tests.services import python
 from tests.services.process import free_port
 
@@ -27,12 +28,17 @@ ROOT: Final = Path(__file__).parents[2]
 VARIES: Final = "..."
 FOR_PEOPLE: Final = frozenset({"message", "hint", "text", "explanation", "detail", "summary", "description", "toml"})
 """Sentences may be put better; the fields beside them say the same to programs."""
-SOMETIMES_PROSE: Final = frozenset({"did", "what", "whose", "why", "value", "destinations", "notes", "problem"})
+SOMETIMES_PROSE: Final = frozenset(
+    {"did", "what", "whose", "why", "value", "destinations", "notes", "problem"}
+    | {"title", "evidence", "change", "effect", "next_step", "over_limit"}
+)
 """These fields hold either a code, which is compared, or a phrase, which is not."""
 OF_THE_PLACE: Final = frozenset(
     {"host", "pid", "python", "sqlite", "sqlite_defect", "wal_defect", "redrive", "version", "schema_version", "steps"}
 )
 """What says where, and with which release, it ran."""
+TIME_DEPENDENT: Final = frozenset({"next_at", "next_due_at", "tenant_minute", "worker_minute", "work_counter"})
+"""A schedule's next run, and the row counts of statistics tables. They can be equal in every run of a recording."""
 
 
 @dataclass(frozen=True)
@@ -42,6 +48,8 @@ class Step:
     command: str
     status: int | str
     answer: Any
+    stderr: str = field(default="", compare=False)
+    """Explains an unexpected exit status. It is not recorded."""
 
     @property
     def is_json(self) -> bool:
@@ -70,17 +78,23 @@ def write(path: Path, steps: Sequence[Step]) -> None:
 
 def lay_out(release: Path, folder: Path) -> None:
     """Put what a user of this release has written into a folder."""
-    for file in (release / "redrive.toml", *release.glob("*.py")):
+    for file in (*release.glob("*.toml"), *release.glob("*.py")):
         shutil.copy(file, folder)
 
 
-def play(commands: Sequence[str], folder: Path, source: Path, environment: Mapping[str, str]) -> list[Step]:
+def play(
+    commands: Sequence[str],
+    folder: Path,
+    source: Path,
+    environment: Mapping[str, str],
+    interpreter: str = sys.executable,
+) -> list[Step]:
     """Type these commands in a folder, with the release whose source this is."""
     port = str(free_port())
-    clean = {name: value for name, value in os.environ.items() if not name.startswith(("REDRIVE_", "PYTHON"))}
+    clean = {name: value for name, value in os.environ.items() if not name.startswith(("REDRIVE_", "PYTHON", "AWS_"))}
     own = {"PORT": port, "PWD": str(folder), "REDRIVE_ALLOWED_PORTS": port, "REDRIVE_ACTOR": "ann", **environment}
     process = python.Popen(
-        [sys.executable, "-P", "-m", "tests.compatibility.session"],
+        [interpreter, "-P", "-m", "tests.compatibility.session"],
         cwd=folder,
         env={**clean, **own, "PYTHONPATH": f"{source}{os.pathsep}{ROOT}"},
         stdin=subprocess.PIPE,
@@ -98,13 +112,15 @@ def play(commands: Sequence[str], folder: Path, source: Path, environment: Mappi
 
 
 def _step(done: Mapping[str, Any]) -> Step:
-    step = Step(done["command"], done["status"], sorted(done["out"].splitlines()))
+    step = Step(done["command"], done["status"], sorted(done["out"].splitlines()), done["err"])
     if step.is_json:
         document = done["out"] or (done["err"] if step.status else "")
-        return replace(step, answer=json.loads(document) if document else VARIES)
+        with contextlib.suppress(json.JSONDecodeError):  # a traceback is reported through the exit status
+            return replace(step, answer=json.loads(document) if document else VARIES)
     if step.command.startswith("redrive audit export --csv"):
         return replace(step, answer=done["out"].splitlines()[:1])
-    if step.command.startswith(("redrive worker", "redrive metrics", "redrive backup")):
+    command = step.command.removeprefix(RELEASED).removeprefix("python manage.py ")
+    if command.startswith(("redrive worker", "redrive metrics", "redrive backup", "redrive migrate")):
         return replace(step, answer=[])  # Prose and measurements: only the exit status is compared.
     return step if step.command.endswith("&") else replace(step, answer=done["out"].splitlines())
 
@@ -132,7 +148,7 @@ def _agreed(one: Any, other: Any) -> Any:
 def _settled(answer: Any) -> Any:
     """Without what is for people, of the place, or measured: that may have been alike by chance."""
     if isinstance(answer, dict):
-        gone = FOR_PEOPLE | OF_THE_PLACE
+        gone = FOR_PEOPLE | OF_THE_PLACE | TIME_DEPENDENT
         measured = {name for name, value in answer.items() if name.endswith(("_us", "_s")) and value is not None}
         return {name: VARIES if name in gone | measured else _settled(value) for name, value in answer.items()}
     if isinstance(answer, str) and re.search(r"\d{4}-\d\d-\d\d", answer):
@@ -146,7 +162,8 @@ def differences(before: Sequence[Step], now: Sequence[Step]) -> Iterator[str]:
     """A sentence for each answer that is not what it was. More fields are no difference."""
     for then, today in zip(before, now, strict=True):
         if then.status not in (VARIES, today.status):
-            yield f"`{then.command}` ended with {then.status}, and now with {today.status}: {today.answer}"
+            output = today.stderr or today.answer
+            yield f"`{then.command}` ended with {then.status}, and now with {today.status}: {output}"
         else:
             yield from (f"`{then.command}`: {text}" for text in missed("its answer", then.answer, today.answer))
 

@@ -13,7 +13,8 @@ from redrive import __version__
 from redrive.ledger.migrate import is_older
 
 ROOT = Path(__file__).parents[2]
-RELEASES = tomllib.loads((ROOT / "releases.toml").read_text(encoding="utf-8"))["release"]
+BUILDS = tomllib.loads((ROOT / "releases.toml").read_text(encoding="utf-8"))
+RELEASES, BASELINES = BUILDS["release"], BUILDS["baseline"]
 
 
 def version_at(commit: str) -> str:
@@ -50,3 +51,9 @@ def test_each_recorded_commit_has_the_version_of_its_release() -> None:
     for release in RELEASES:
         assert re.fullmatch(r"[0-9a-f]{40}", release["commit"])
         assert version_at(release["commit"]) == release["version"]
+
+
+def test_each_baseline_is_named_after_its_version_and_commit() -> None:
+    for baseline in BASELINES:
+        assert re.fullmatch(r"[0-9a-f]{40}", commit := baseline["commit"])
+        assert baseline["version"] == f"{version_at(commit)}+{commit[:7]}"

@@ -1,0 +1,3 @@
+from django.urls import include, path
+
+urlpatterns = [path("redrive/", include("redrive.contrib.django.urls"))]
