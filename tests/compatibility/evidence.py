@@ -18,7 +18,7 @@ def read(app: Redrive) -> dict[str, Any]:
     found: dict[str, Any] = {
         view.id: {
             **view.as_dict(),
-            "payload": operations.payload(view.id)[1].decode(errors="backslashreplace"),
+            "payload": operations.payload(view.id)[1].decode(),
             "attempts": [one.as_dict() for one in operations.attempts(view.id)],
             "timeline": [one.as_dict() for one in operations.timeline(view.id)],
         }

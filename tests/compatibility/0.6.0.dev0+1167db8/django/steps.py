@@ -6,6 +6,7 @@ import io
 import json
 import os
 import sys
+import time
 from datetime import timedelta
 from pathlib import Path
 
@@ -82,7 +83,9 @@ def replay():
         getattr(signals, name).connect(report, weak=False)
     selection = Selection(DeadFilter(handler="django.default"), doubts_settled=True)
     plan = app.plans.create(selection, reason="fixed", start=True)
+    deadline = time.monotonic() + 30
     while app.releases.going_out():
+        assert time.monotonic() < deadline
         app.releases.step(plan.id)
         app.run(burst=True)
     tasks.create.enqueue("new")
