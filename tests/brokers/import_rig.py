@@ -22,9 +22,15 @@ def configure(**queues: Mapping[str, object]) -> None:
     """Write ``redrive.toml`` in the current directory and create the ledger."""
     lines = []
     for name, table in queues.items():
-        lines += [f"[queues.{name}]", *(f"{key} = {json.dumps(value)}" for key, value in table.items())]
+        lines += [f"[queues.{name}]", *(f"{key} = {_toml(value)}" for key, value in table.items())]
     Path("redrive.toml").write_text("\n".join(lines))
     ok("init")
+
+
+def _toml(value: object) -> str:
+    if isinstance(value, Mapping):
+        return "{" + ", ".join(f"{json.dumps(key)} = {_toml(item)}" for key, item in value.items()) + "}"
+    return json.dumps(value)
 
 
 def import_letters(*options: str) -> Any:

@@ -123,7 +123,7 @@ def test_rabbitmq_returns_a_dead_letter_unchanged_to_its_origin_only(
     method, properties, body = channel.basic_get(queue, auto_ack=True)
     assert properties.headers.pop(ID_HEADER)
     assert (method.routing_key, body) == ("order.paid", b"\xff\x00")
-    assert vars(properties) == vars(pika.BasicProperties(headers=headers, priority=3))
+    assert vars(properties) == vars(pika.BasicProperties(headers=headers, priority=3, delivery_mode=2))
     assert isinstance(properties.headers["long"], pika.data.LongLong)
     assert channel.basic_get(sibling)[0] is None
 

@@ -92,7 +92,8 @@ def test_rabbitmq_dead_letters_appear_in_the_console_and_return_to_their_origin(
     assert sorted(one.body for one in returned) == sorted(bodies)
     assert {one.headers.pop("redrive-id") for one in returned} == {one["delivery"] for one in listed}
     for one in returned:
-        assert one.properties == {"application_headers": headers, "correlation_id": "c1", "priority": 3}
+        kept = {"application_headers": headers, "correlation_id": "c1", "priority": 3}
+        assert one.properties == {**kept, "delivery_mode": 2}
         assert one.delivery_info["routing_key"] == "order.paid"
     assert rabbit.depth(rabbit.sibling) == 0
     ok("verify")

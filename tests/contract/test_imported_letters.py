@@ -37,7 +37,8 @@ ORDERS = Selection(DeadFilter(destination="orders"))
 
 
 def message(body: object = "x", *, origin: str = "orders", redelivered: bool = False, **headers: Any) -> Received:
-    named = {"x-first-death-reason": "rejected"} | {name.replace("_", "-"): value for name, value in headers.items()}
+    named = {"x-first-death-queue": origin, "x-first-death-reason": "rejected"}
+    named |= {name.replace("_", "-"): value for name, value in headers.items()}
     return Received(Message(str(body).encode(), named, origin={"queue": origin}), "id", redelivered)
 
 

@@ -32,6 +32,20 @@ class QueueMissing(BrokerError):
         super().__init__(message, Category.REJECTED, hint=f"create it with `redrive queue setup {name}`")
 
 
+class StartUndecided(BrokerError):
+    """redrive's Redis consumer group does not exist, and the configuration gives no usable position for it."""
+
+    def __init__(self, message: str, hint: str) -> None:
+        super().__init__(message, Category.POLICY, hint=hint)
+
+
+class Hazard(NamedTuple):
+    """A setting on the broker that can lose confirmed messages."""
+
+    problem: str
+    advice: str
+
+
 class Outgoing(NamedTuple):
     """A message to publish, with the public ID and the generation of its delivery."""
 
@@ -97,6 +111,14 @@ class Broker(Protocol):
 
     async def retry_window_s(self) -> float | None:
         """Return the seconds that the broker takes to dead-letter a failing message, or None if it has no such rule."""
+        ...
+
+    async def dead_letter_sources(self) -> list[str]:
+        """Return the queues that dead-letter to the same queue as this one, as far as the broker reveals them."""
+        ...
+
+    async def hazards(self) -> list[Hazard]:
+        """Return the broker's settings that can lose this queue's messages, as far as the broker reveals them."""
         ...
 
     async def setup(self) -> list[str]:

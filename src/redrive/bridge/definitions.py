@@ -16,7 +16,15 @@ def definitions(queue: QueueSettings) -> dict[str, Any]:
         return _rabbitmq(queue)
     if queue.kind == "sqs":
         return _cloudformation(queue)
-    create = shlex.join(["XGROUP", "CREATE", queue.queue, queue.group, "0", "MKSTREAM"])
+    if queue.start not in (None, "beginning", "end"):
+        raise InvalidInput(
+            f"the start of queue {queue.name} is another group's position, which only the broker knows",
+            param="definitions",
+            hint=f"run: redrive queue setup {queue.name}",
+        )
+    create = shlex.join(
+        ["XGROUP", "CREATE", queue.queue, queue.group, "$" if queue.start == "end" else "0", "MKSTREAM"]
+    )
     return {"commands": [create] if queue.consume else []}
 
 
@@ -39,6 +47,7 @@ def iam_policy(queue: QueueSettings) -> dict[str, Any]:
     statements = [allow(queue.queue, send=True, receive=bool(queue.consume))]
     if queue.dead:
         statements.append(allow(queue.dead, send=bool(queue.consume), receive=True))
+        statements[-1]["Action"].append("sqs:ListDeadLetterSourceQueues")
     return {"Version": "2012-10-17", "Statement": statements}
 
 

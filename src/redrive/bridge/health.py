@@ -11,7 +11,7 @@ from typing import Final
 
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.backpressure import backpressure
-from redrive.bridge.broker import BrokerError, Depth, QueueMissing
+from redrive.bridge.broker import BrokerError, Depth, Hazard, QueueMissing, StartUndecided
 from redrive.bridge.settings import QueueSettings
 from redrive.errors import RedriveError
 from redrive.ledger.base import Ledger
@@ -77,6 +77,8 @@ def check(queues: Collection[QueueSettings], handlers: Collection[str] | None) -
     for queue, status in zip(queues, _probe_all(queues), strict=True):
         name = f"queue {queue.name}"
         yield ok(name, status.depth) if status.is_up else failed(name, status.problem, status.advice)
+        for hazard in _hazards(queue) if status.is_up else ():
+            yield warning(f"{name} durability", hazard.problem, hazard.advice)
         if queue.consume is None:
             continue
         if handlers is not None and queue.consume not in handlers:
@@ -85,6 +87,20 @@ def check(queues: Collection[QueueSettings], handlers: Collection[str] | None) -
         if queue.kind == "rabbitmq" and queue.key is None:
             advice = "set key to a header or JSON field, or have every producer set a unique message_id"
             yield warning(f"{name} key", "not set: a crash can duplicate messages that have no message_id", advice)
+
+
+def _hazards(queue: QueueSettings) -> list[Hazard]:
+    async def query() -> list[Hazard]:
+        broker = open_broker(queue)
+        try:
+            return await broker.hazards()
+        except BrokerError as error:
+            return [Hazard(f"not checked: {error.message}", "run redrive check again")]
+        finally:
+            await broker.close()
+
+    with ThreadPoolExecutor(1, "redrive-queue-status") as thread:  # the caller may be running an event loop
+        return thread.submit(asyncio.run, query()).result()
 
 
 def _probe_all(queues: Collection[QueueSettings], timeout_s: float = math.inf) -> list[QueueStatus]:
@@ -98,7 +114,7 @@ def _probe(queue: QueueSettings, timeout_s: float) -> QueueStatus:
     try:
         depth = asyncio.run(_depth(replace(queue, timeout=timeout_s)))
     except RedriveError as error:
-        state = "missing" if isinstance(error, QueueMissing) else "unavailable"
+        state = "missing" if isinstance(error, QueueMissing | StartUndecided) else "unavailable"
         advice = error.hint or f"check the broker and the settings in [queues.{queue.name}]"
         return replace(status, state=state, problem=error.message.removeprefix(f"queue {queue.name}: "), advice=advice)
     status = replace(status, messages=depth.ready, dead_messages=depth.dead)

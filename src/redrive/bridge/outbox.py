@@ -6,22 +6,26 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import AsyncIterator, Iterable, Mapping
-from typing import Final, NamedTuple
+from dataclasses import replace
+from typing import Any, Final, NamedTuple
 
 from redrive.bridge.adapters import open_broker
 from redrive.bridge.adapters.failures import INVALID
 from redrive.bridge.broker import Outgoing
 from redrive.bridge.letters.source import Source, is_importable
 from redrive.bridge.limits import check_message
-from redrive.bridge.message import decode
+from redrive.bridge.message import Message, decode
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.delivery import Lease
 from redrive.domain.envelope import CURRENT, Decoders, Undecodable
 from redrive.domain.identity import to_text
+from redrive.domain.origin import locate
 from redrive.domain.outcome import CONFIRM_FAILED, Category, Outcome, OutcomeKind
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard, Withdrawn
 from redrive.errors import InvalidInput
+from redrive.ledger.base import Ledger
+from redrive.ledger.tables import foreign_letters
 
 _log = logging.getLogger("redrive.bridge")
 SENDERS: Final = 4
@@ -41,10 +45,11 @@ class Outbox:
 
     envelope_versions = frozenset({CURRENT})
 
-    def __init__(self, settings: QueueSettings, outboxes: Mapping[str, Outbox]) -> None:
+    def __init__(self, settings: QueueSettings, outboxes: Mapping[str, Outbox], ledger: Ledger | None = None) -> None:
         self.name = settings.handler
         self._settings = settings
         self._outboxes = outboxes
+        self._ledger = ledger
         self._broker = open_broker(settings)
         self._waiting: list[_Attempt] = []
         self._senders: set[asyncio.Task[None]] = set()
@@ -60,27 +65,47 @@ class Outbox:
         except (Undecodable, InvalidInput) as error:
             _log.error("%s: %s", delivery_id, error)
             return INVALID if isinstance(error, InvalidInput) else Outcome(OutcomeKind.PERMANENT, Category.UNDECODABLE)
-        if message.origin is not None and message.origin.get("queue") != self._settings.queue:
-            if (sibling := self._outbox_of(message.origin.get("queue", ""))) is not self:
-                return await sibling.execute(lease, guard)  # its queue was configured after the import
-            _log.error("%s: not published, because it did not come from queue %s", delivery_id, self._settings.queue)
-            return Outcome(OutcomeKind.PERMANENT, Category.POLICY)
+        outbox = self
+        if message.origin is not None:
+            origin = await self._origin(lease, message)
+            message, outbox = replace(message, origin=origin), self._outbox_of(origin["queue"])
+            if origin["queue"] != outbox._settings.queue:
+                _log.error(
+                    "%s: not published, because the queue it failed in is unknown or not configured", delivery_id
+                )
+                return Outcome(OutcomeKind.PERMANENT, Category.POLICY)
         if guard.on_unknown is OnUnknown.CONFIRM:
             return CONFIRM_FAILED  # a broker cannot tell whether it received an earlier attempt
+        return await outbox._publish(Outgoing(message, delivery_id, lease.generation), guard)
+
+    async def _publish(self, outgoing: Outgoing, guard: LeaseGuard) -> Outcome | None:
         if not self._waiting:
             sender = asyncio.create_task(self._send_waiting())
             self._senders.add(sender)
             sender.add_done_callback(self._senders.discard)
         outcome: asyncio.Future[Outcome | None] = asyncio.get_running_loop().create_future()
-        self._waiting.append(_Attempt(Outgoing(message, delivery_id, lease.generation), guard, outcome))
+        self._waiting.append(_Attempt(outgoing, guard, outcome))
         return await outcome
+
+    async def _origin(self, lease: Lease, message: Message) -> dict[str, Any]:
+        """Find an imported message's origin as a plan would now. The stored one may be an earlier release's guess."""
+        origin = {"queue": "", **(message.origin or {})}
+        letters = await self._ledger.read(lambda tx: foreign_letters.find(tx, [lease.seq])) if self._ledger else {}
+        if letter := letters.get(lease.seq):
+            origin.update(queue=letter.origin, routing_key=letter.routing_key)
+        elif self._settings.dead:
+            origin["queue"], origin["routing_key"], _ = locate(message, self._source().topology())
+        return origin
 
     def _outbox_of(self, origin: str) -> Outbox:
         """Return the outbox of ``origin`` if it shares this queue's dead-letter queue, otherwise this outbox."""
-        if not is_importable(self._settings):
+        if origin == self._settings.queue or not is_importable(self._settings):
             return self
+        return self._outboxes[self._source().owner(origin).handler]
+
+    def _source(self) -> Source:
         queues = {outbox._settings.name: outbox._settings for outbox in self._outboxes.values()}
-        return self._outboxes[Source.of(queues, self._settings.name).owner(origin).handler]
+        return Source.of(queues, self._settings.name)
 
     async def _send_waiting(self) -> None:
         if self._settings.kind == "sqs":
@@ -118,11 +143,16 @@ def _start(attempt: _Attempt) -> bool:
 
 
 @contextlib.asynccontextmanager
-async def open_outboxes(queues: Iterable[QueueSettings]) -> AsyncIterator[dict[str, Outbox]]:
-    """Create a worker's queue handlers, by handler name. Raises :class:`ConfigError` for an unusable queue."""
+async def open_outboxes(
+    queues: Iterable[QueueSettings], ledger: Ledger | None = None
+) -> AsyncIterator[dict[str, Outbox]]:
+    """Create a worker's queue handlers, by handler name. Raises :class:`ConfigError` for an unusable queue.
+
+    Without ``ledger``, the origin of an imported message is derived only from its headers and from ``queues``.
+    """
     outboxes: dict[str, Outbox] = {}
     for settings in queues:
-        outboxes[settings.handler] = Outbox(settings, outboxes)
+        outboxes[settings.handler] = Outbox(settings, outboxes, ledger)
     try:
         yield outboxes
     finally:

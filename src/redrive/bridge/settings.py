@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import difflib
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, fields
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
@@ -29,13 +30,16 @@ class Kind(NamedTuple):
 _COMMON: Final = frozenset({"kind", "url", "queue", "ca_file", "timeout", "policy", "max_message"})
 _CONSUME: Final = frozenset({"dead", "consume", "key", "tenant", "max_backlog"})
 _IMPORT: Final = frozenset({"import", "idempotent", "watch"})
+_DEAD_LETTER_QUEUE: Final = _CONSUME | _IMPORT | {"default_origin"}
 _CLIENT_CERTIFICATE: Final = frozenset({"cert_file", "key_file"})
 KINDS: Final = {
     "rabbitmq": Kind(
-        "rabbitmq", ("amqp", "amqps"), _CONSUME | _IMPORT | _CLIENT_CERTIFICATE | {"exchange", "routing_key"}
+        "rabbitmq",
+        ("amqp", "amqps"),
+        _DEAD_LETTER_QUEUE | _CLIENT_CERTIFICATE | {"exchange", "routing_key", "bindings"},
     ),
-    "sqs": Kind("sqs", ("https", "http"), _CONSUME | _IMPORT | {"region"}),
-    "redis-stream": Kind("redis", ("redis", "rediss"), _CONSUME | _CLIENT_CERTIFICATE | {"group", "reclaim"}),
+    "sqs": Kind("sqs", ("https", "http"), _DEAD_LETTER_QUEUE | {"region"}),
+    "redis-stream": Kind("redis", ("redis", "rediss"), _CONSUME | _CLIENT_CERTIFICATE | {"group", "reclaim", "start"}),
     "bullmq": Kind("bullmq", ("redis", "rediss"), _IMPORT | _CLIENT_CERTIFICATE | {"prefix"}),
 }
 
@@ -70,6 +74,11 @@ class QueueSettings:
         idempotent: Whether the queue's consumer can safely process a message twice.
         watch: How long a replay waits to see whether a message is dead-lettered again.
         sandboxed: Whether a test sandbox has replaced the broker. Not a configuration option.
+        default_origin: Whether dead letters that do not identify their origin belong to this queue.
+        bindings: Every RabbitMQ binding of the queue, as (exchange, routing key pattern). It identifies the origin of a
+            dead letter that records only its route.
+        start: Where a new Redis consumer group starts: ``beginning``, ``end``, or ``group:NAME`` for the position of
+            another group. Required if another group has read the stream.
     """
 
     name: str
@@ -97,6 +106,9 @@ class QueueSettings:
     idempotent: bool = False
     watch: float | None = None
     sandboxed: bool = False
+    default_origin: bool = False
+    bindings: tuple[tuple[str, str], ...] | None = None
+    start: str | None = None
 
     @property
     def handler(self) -> str:
@@ -192,6 +204,12 @@ def _check_combination(settings: QueueSettings) -> None:
         raise InvalidInput("consume requires dead", hint="name the queue that receives undecodable messages")
     if settings.auto_import and not settings.dead and settings.kind != "bullmq":
         raise InvalidInput("import requires dead", hint="name the dead-letter queue to import from")
+    if (settings.default_origin or settings.bindings is not None) and not settings.dead:
+        raise InvalidInput("default_origin and bindings require dead", hint="they apply to imported dead letters")
+    if settings.start and not settings.consume:
+        raise InvalidInput("start requires consume")
+    if settings.start == f"group:{settings.group}":
+        raise InvalidInput("start must name a group other than redrive's own")
     if settings.dead and not settings.queue:
         raise InvalidInput("dead requires queue", hint="name the queue that the dead letters come from")
     if settings.dead == settings.queue:
@@ -258,6 +276,22 @@ def _seconds(raw: Any, option: str) -> float:
     return microseconds / 1e6
 
 
+def _start(raw: Any, option: str) -> str:
+    if not re.fullmatch("beginning|end|group:.+", _text(raw, option)):
+        raise InvalidInput(f'{option} must be "beginning", "end" or "group:NAME"')
+    return str(raw)
+
+
+def _bindings(raw: Any, option: str) -> tuple[tuple[str, str], ...]:
+    def is_patterns(value: Any) -> bool:
+        return isinstance(value, list | tuple) and all(isinstance(pattern, str) for pattern in value)
+
+    if not isinstance(raw, Mapping) or not all(map(is_patterns, raw.values())):
+        hint = 'for example: bindings = { shop = ["order.*"] }; use "#" for a fanout or headers exchange'
+        raise InvalidInput(f"{option} must map each exchange to a list of routing key patterns", hint=hint)
+    return tuple((_name(exchange, option), pattern) for exchange, patterns in raw.items() for pattern in patterns)
+
+
 def _policy(raw: Any, option: str) -> Policy:
     names = [item.name for item in fields(Policy)]
     if isinstance(raw, Mapping) and raw.keys() <= set(names):
@@ -273,9 +307,11 @@ def _policy(raw: Any, option: str) -> Policy:
 
 _READERS: Final[Mapping[str, Callable[[Any, str], Any]]] = {
     **dict.fromkeys(("url", "ca_file", "cert_file", "key_file"), _text),
-    **dict.fromkeys(("import", "idempotent"), _boolean),
+    **dict.fromkeys(("import", "idempotent", "default_origin"), _boolean),
     **dict.fromkeys(("max_message", "max_backlog"), _count),
     **dict.fromkeys(("timeout", "reclaim", "watch"), _seconds),
     "consume": check_slug,
     "policy": _policy,
+    "start": _start,
+    "bindings": _bindings,
 }

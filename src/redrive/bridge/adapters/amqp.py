@@ -142,6 +142,8 @@ class Channel:
         self._arrived = asyncio.Event()
         self._inbox: deque[tuple[Any, ...]] = deque()
         self.error: BrokerError | None = None
+        self.refusal = ""
+        """The broker's own reason for closing the channel. It is never logged."""
         self.raw = raw.channel(on_open_callback=self._on_reply)
         self.raw.add_on_close_callback(self._on_close)
         self.raw.add_on_return_callback(self._on_return)
@@ -254,6 +256,7 @@ class Channel:
     def _on_close(self, _: object, reason: BaseException) -> None:
         error = self._failures.error(Category.CONNECTION_LOST, type(reason).__name__)
         if isinstance(reason, ChannelClosedByBroker):
+            self.refusal = reason.reply_text
             # If the channel has worked before, some unconfirmed messages may have been stored before the refusal.
             certain = len(self._unconfirmed) == self._published
             if certain and reason.reply_code == _NOT_FOUND:

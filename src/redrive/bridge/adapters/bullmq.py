@@ -15,8 +15,8 @@ import bullmq
 from redis.exceptions import RedisError
 
 from redrive.bridge.adapters.failures import Failures
-from redrive.bridge.adapters.redis_connection import create_client, translated
-from redrive.bridge.broker import BrokerError, Depth, Outgoing, Received
+from redrive.bridge.adapters.redis_connection import create_client, persistence_hazards, translated
+from redrive.bridge.broker import BrokerError, Depth, Hazard, Outgoing, Received
 from redrive.bridge.message import Message
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import DELIVERED, NO_OP, Category, Outcome, OutcomeKind
@@ -152,6 +152,12 @@ class Adapter:
 
     async def retry_window_s(self) -> float | None:
         return None
+
+    async def dead_letter_sources(self) -> list[str]:
+        return []
+
+    async def hazards(self) -> list[Hazard]:
+        return await persistence_hazards(self._client, self._failures)
 
     async def setup(self) -> list[str]:
         await self._check_version()

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 
@@ -13,9 +14,10 @@ from pika.data import LongLong
 from pika.exceptions import AMQPError
 
 from redrive.bridge.adapters.amqp import Channel, Connection
-from redrive.bridge.broker import BATCH_BYTES, BrokerError, Depth, Outgoing, QueueMissing, Received
+from redrive.bridge.broker import BATCH_BYTES, BrokerError, Depth, Hazard, Outgoing, QueueMissing, Received
 from redrive.bridge.message import ID_HEADER, Message, Typed
 from redrive.bridge.settings import QueueSettings
+from redrive.domain.origin import RETURN_EXCHANGE, Topology, locate
 from redrive.domain.outcome import DELIVERED, Outcome
 
 _PROPERTIES: Final = (
@@ -39,7 +41,7 @@ class Adapter:
     def __init__(self, settings: QueueSettings) -> None:
         self._settings = settings
         self._connection = Connection(settings)
-        self._return_exchange = f"redrive.return.{settings.queue}"
+        self._return_exchange = RETURN_EXCHANGE + settings.queue
         self._channels: dict[tuple[str, bool], Channel] = {}
         self._opening = asyncio.Lock()
         self._unrejected: list[Received] = []
@@ -56,7 +58,7 @@ class Adapter:
                 if routes[index][0] == exchange:
                     properties = _properties(message, {ID_HEADER: delivery_id})
                     if message.origin is None:
-                        properties = {"message_id": delivery_id, "delivery_mode": _PERSISTENT, **properties}
+                        properties = {"message_id": delivery_id, **properties}
                     messages[index] = (routes[index][1], message.body, properties)
             outcomes.update(zip(messages, await self._send(exchange, list(messages.values())), strict=True))
         return [outcomes[index] for index in range(len(batch))]
@@ -123,7 +125,10 @@ class Adapter:
         self._unacked.setdefault(channel, set()).add(method.delivery_tag)
         headers = _from_amqp(raw.headers or {})
         properties = {name: value for name in _PROPERTIES if (value := getattr(raw, name)) is not None}
-        message = Message(body, headers, None, properties, _origin(headers, self._settings.queue) if dead else None)
+        message = Message(body, headers, None, properties)
+        if dead:  # report only what the message records, because other queues may use the dead-letter queue
+            origin = locate(message, Topology([self._settings.queue], shared=True))
+            message = replace(message, origin={"queue": origin.queue, "routing_key": origin.routing_key})
         message_id = raw.message_id.hex() if isinstance(raw.message_id, bytes) else raw.message_id
         return Received(message, message_id, method.redelivered, (channel, method.delivery_tag))
 
@@ -164,6 +169,27 @@ class Adapter:
     async def retry_window_s(self) -> float | None:
         return None
 
+    async def dead_letter_sources(self) -> list[str]:
+        return []
+
+    async def hazards(self) -> list[Hazard]:
+        advice = "declare it again as a durable queue"
+        return [
+            Hazard(f"{queue} is not durable, so a broker restart deletes it and its messages", advice)
+            for queue in (self._settings.queue, self._settings.dead)
+            if queue and await self._is_transient(queue)
+        ]
+
+    async def _is_transient(self, queue: str) -> bool:
+        """Find out from the refusal of a declaration, since AMQP has no query for a queue's properties.
+
+        The invalid TTL ensures that nothing is created. Without the configure permission, the result is False.
+        """
+        async with self._connection.temporary(queue) as channel:
+            with contextlib.suppress(BrokerError):
+                await channel.call("queue_declare", queue, durable=True, arguments={"x-message-ttl": -1})
+            return "inequivalent arg 'durable'" in channel.refusal
+
     async def setup(self) -> list[str]:
         queue, dead, exchange = self._settings.queue, self._settings.dead, self._settings.exchange
         path = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": dead} if dead else {}
@@ -192,22 +218,11 @@ class Adapter:
         await self._connection.close()
 
 
-def _origin(headers: Mapping[str, Any], default: str) -> dict[str, Any]:
-    """Find the queue and routing key of a message's first failure. ``x-death`` lists the latest death first."""
-    listed = headers.get("x-death")
-    deaths = [death for death in reversed(listed) if isinstance(death, dict)] if isinstance(listed, list) else []
-    queue = str(headers.get("x-first-death-queue") or (deaths and deaths[0].get("queue")) or default)
-    if headers.get("x-first-death-reason") == "expired":  # perhaps only in a delay queue, on the way to its consumer
-        failures = (death for death in deaths if death.get("queue") == default or death.get("reason") != "expired")
-        queue = str(next(failures, {}).get("queue", queue))
-    keys = next((death.get("routing-keys") for death in deaths if death.get("queue") == queue), None)
-    return {"queue": queue, "routing_key": keys[0] if keys and isinstance(keys, list) else queue}
-
-
 def _properties(message: Message, added: Mapping[str, str]) -> dict[str, Any]:
+    """Return the properties to publish with. Every copy is persistent, since the ledger records it as delivered."""
     headers = {name: _to_amqp(value) for name, value in message.headers.items() if name not in _UNSENT_HEADERS}
     kept = {name: value for name, value in message.properties.items() if name not in _UNSENT_PROPERTIES}
-    return {**kept, "headers": {**headers, **added}}
+    return {**kept, "delivery_mode": _PERSISTENT, "headers": {**headers, **added}}
 
 
 def _from_amqp(value: Any) -> Any:

@@ -14,7 +14,7 @@ from redis.asyncio.retry import Retry
 from redis.backoff import NoBackoff
 
 from redrive.bridge.adapters.failures import Failures
-from redrive.bridge.broker import BrokerError
+from redrive.bridge.broker import BrokerError, Hazard
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import Category
 from redrive.errors import ConfigError
@@ -36,6 +36,19 @@ def create_client(settings: QueueSettings, **options: Any) -> Any:
     except (TypeError, ValueError, exceptions.RedisError):
         raise ConfigError(f"queues.{settings.name}: url has an invalid query option", param="queues") from None
     return client
+
+
+async def persistence_hazards(client: Any, failures: Failures) -> list[Hazard]:
+    """Report a server without an append-only file."""
+    with translated(failures):
+        try:
+            persistence = await client.info("persistence")
+        except exceptions.ResponseError:  # INFO can be renamed or denied
+            return []
+    if persistence.get("aof_enabled", 1):
+        return []
+    problem = "Redis has no append-only file, so a crash loses the messages written since its last snapshot"
+    return [Hazard(problem, "set appendonly yes in the Redis configuration")]
 
 
 def translate(failures: Failures, error: Exception) -> BrokerError:

@@ -11,10 +11,10 @@ from typing import Any
 from redis.exceptions import RedisError, ResponseError
 
 from redrive.bridge.adapters.failures import Failures
-from redrive.bridge.adapters.redis_connection import create_client, translate, translated
-from redrive.bridge.broker import BrokerError, Depth, Outgoing, Received
+from redrive.bridge.adapters.redis_connection import create_client, persistence_hazards, translate, translated
+from redrive.bridge.broker import BrokerError, Depth, Hazard, Outgoing, Received, StartUndecided
 from redrive.bridge.limits import STREAM_BODY
-from redrive.bridge.message import ID_HEADER, Message
+from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, Message
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import DELIVERED, Outcome
 
@@ -28,6 +28,7 @@ class Adapter:
         self._client = create_client(settings)
         self._consumer = f"redrive-{secrets.token_hex(8)}"
         self._reclaim_from: dict[str, bytes] = {}
+        self._last_read: dict[str, bytes] = {}
 
     async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
         entries = [{**item.message.headers, STREAM_BODY: item.message.body, ID_HEADER: item.id} for item in batch]
@@ -72,6 +73,7 @@ class Adapter:
             return batch
         block_ms = int(min(wait_s, settings.timeout / 2) * 1000) or None  # 0 would block forever
         reply = await self._client.xreadgroup(settings.group, self._consumer, {stream: ">"}, limit, block_ms)
+        self._last_read.update((stream, entries[-1][0]) for _, entries in reply if entries)
         return [_received(stream, entry_id, fields, False) for _, entries in reply for entry_id, fields in entries]
 
     async def ack(self, batch: Sequence[Received]) -> None:
@@ -85,7 +87,8 @@ class Adapter:
 
     async def reject(self, batch: Sequence[Received]) -> None:
         if batch:
-            outcomes = await self._add(self._settings.dead_queue, [item.receipt[1] for item in batch])
+            origin = {ORIGIN_HEADER.encode(): self._settings.queue}
+            outcomes = await self._add(self._settings.dead_queue, [item.receipt[1] | origin for item in batch])
             await self.ack([item for item, outcome in zip(batch, outcomes, strict=True) if outcome == DELIVERED])
 
     async def depth(self) -> Depth:
@@ -93,15 +96,22 @@ class Adapter:
         settings = self._settings
         with translated(self._failures):
             length = await self._client.xlen(settings.queue)
-            groups = await self._client.xinfo_groups(settings.queue) if length else []
+            groups = await self._groups(settings.queue)
             dead = await self._client.xlen(settings.dead) if settings.dead else None
-        if settings.consume:
-            groups = [group for group in groups if group["name"] == settings.group.encode()]
-        lags = [length if group.get("lag") is None else group["lag"] for group in groups]
+        if settings.consume and settings.group not in groups:
+            self._start(settings.queue, groups)  # raises if the group cannot be created
+        counted = [group for name, group in groups.items() if name == settings.group or not settings.consume]
+        lags = [length if group.get("lag") is None else group["lag"] for group in counted]
         return Depth(min(max(lags, default=length), length), dead)
 
     async def retry_window_s(self) -> float | None:
         return None
+
+    async def dead_letter_sources(self) -> list[str]:
+        return []
+
+    async def hazards(self) -> list[Hazard]:
+        return await persistence_hazards(self._client, self._failures)
 
     async def setup(self) -> list[str]:
         settings = self._settings
@@ -112,13 +122,48 @@ class Adapter:
         return []
 
     async def _create_group(self, stream: str) -> bool:
+        groups = await self._groups(stream)
+        if self._settings.group in groups:
+            return False
         try:
-            await self._client.xgroup_create(stream, self._settings.group, "0", mkstream=True)
+            await self._client.xgroup_create(stream, self._settings.group, self._start(stream, groups), mkstream=True)
         except ResponseError as error:
             if "BUSYGROUP" not in str(error):
                 raise
             return False
         return True
+
+    async def _groups(self, stream: str) -> dict[str, Any]:
+        groups = await self._client.xinfo_groups(stream) if await self._client.exists(stream) else []
+        return {group["name"].decode(errors="replace"): group for group in groups}
+
+    def _start(self, stream: str, groups: Mapping[str, Any]) -> bytes:
+        """Return the entry ID after which a new group reads. Raises :class:`StartUndecided` instead of guessing."""
+        name, start = self._settings.name, self._settings.start
+        readers = sorted(reader for reader, group in groups.items() if group["last-delivered-id"] != b"0-0")
+        if start == "beginning" or (start is None and not readers):
+            return b"0"
+        if stream in self._last_read:  # the group was lost, and applying start again would skip the newest entries
+            return self._last_read[stream]
+        if start == "end":
+            return b"$"
+        if start is None:
+            raise StartUndecided(
+                f"queue {name}: stream {stream} has already been read by group {', '.join(readers)},"
+                f" so [queues.{name}] must set start",
+                f'use start = "group:{readers[0]}" to continue from that group\'s position, "end" to run only new'
+                ' entries, or "beginning" to run every entry again',
+            )
+        other = start.removeprefix("group:")
+        if other not in groups:
+            problem = f"queue {name}: start names the group {other}, which stream {stream} does not have"
+            raise StartUndecided(problem, f"correct start; the stream's groups are: {', '.join(groups) or 'none'}")
+        if pending := groups[other]["pending"]:
+            raise StartUndecided(
+                f"queue {name}: start would skip the unacknowledged entries of group {other} ({pending:,})",
+                "let that group's consumers finish and stop, or resolve the entries with XPENDING and XACK",
+            )
+        return bytes(groups[other]["last-delivered-id"])
 
     async def close(self) -> None:
         # The consumer stays in its group: deleting it would discard entries from a read that is still in flight.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from redrive.bridge.broker import Depth, Outgoing, Received
+from redrive.bridge.broker import Depth, Hazard, Outgoing, Received
 from redrive.domain.outcome import DELIVERED, Outcome
 
 
@@ -28,6 +28,12 @@ class SandboxBroker:
 
     async def retry_window_s(self) -> float | None:
         return None
+
+    async def dead_letter_sources(self) -> list[str]:
+        return []
+
+    async def hazards(self) -> list[Hazard]:
+        return []
 
     async def setup(self) -> list[str]:
         return []

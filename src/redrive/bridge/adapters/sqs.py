@@ -16,9 +16,9 @@ from botocore import exceptions
 from botocore.config import Config
 
 from redrive.bridge.adapters.failures import INVALID, Failures
-from redrive.bridge.broker import BATCH_BYTES, BrokerError, Depth, Outgoing, QueueMissing, Received
+from redrive.bridge.broker import BATCH_BYTES, BrokerError, Depth, Hazard, Outgoing, QueueMissing, Received
 from redrive.bridge.limits import SQS_ATTRIBUTES, SQS_BYTES, max_bytes, sqs_attribute, sqs_size
-from redrive.bridge.message import ID_HEADER, Message, Typed
+from redrive.bridge.message import ID_HEADER, ORIGIN_HEADER, Message, Typed
 from redrive.bridge.settings import QueueSettings
 from redrive.domain.outcome import DELIVERED, Category, Outcome
 from redrive.process.threads import DaemonExecutor
@@ -52,13 +52,18 @@ class Adapter:
         self._urls: dict[str, str] = {}
 
     async def publish(self, batch: Sequence[Outgoing]) -> list[Outcome]:
-        entries = []
-        for message, delivery_id, generation in batch:
-            headers = {**message.headers, ID_HEADER: delivery_id}
-            if len(headers) > SQS_ATTRIBUTES or sqs_size(message.body, headers) > max_bytes(self._settings):
-                del headers[ID_HEADER]
-            entries.append(self._entry(Message(message.body, headers, message.group), f"{delivery_id}-{generation}"))
+        entries = [
+            self._entry(self._labelled(message, ID_HEADER, delivery_id), f"{delivery_id}-{generation}")
+            for message, delivery_id, generation in batch
+        ]
         return await self._send(self._settings.queue, entries)
+
+    def _labelled(self, message: Message, name: str, value: str) -> Message:
+        """Drop the origin of an earlier failure, and set one of redrive's attributes if SQS's limits leave room."""
+        headers = {other: header for other, header in message.headers.items() if other != ORIGIN_HEADER} | {name: value}
+        if len(headers) > SQS_ATTRIBUTES or sqs_size(message.body, headers) > max_bytes(self._settings):
+            del headers[name]
+        return Message(message.body, headers, message.group)
 
     def _entry(self, message: Message, deduplication_id: str) -> _Entry:
         attributes = {}
@@ -129,7 +134,7 @@ class Adapter:
             kind = attribute["DataType"]
             value = attribute["BinaryValue" if kind.startswith("Binary") else "StringValue"]
             headers[name] = value if kind in ("String", "Binary") else Typed(kind, value)
-        origin = {"queue": system.get("DeadLetterQueueSourceArn", self._settings.queue).rpartition(":")[2]}
+        origin = {"queue": system.get("DeadLetterQueueSourceArn", "").rpartition(":")[2]}
         message = Message(raw["Body"].encode(), headers, system.get("MessageGroupId"), origin=origin if dead else None)
         redelivered = int(system.get("ApproximateReceiveCount", 1)) > 1
         return Received(message, raw["MessageId"], redelivered, (url, raw["ReceiptHandle"]), system)
@@ -151,7 +156,8 @@ class Adapter:
 
     async def reject(self, batch: Sequence[Received]) -> None:
         if batch:
-            copies = [self._entry(item.message, str(item.id)) for item in batch]
+            queue = self._settings.queue
+            copies = [self._entry(self._labelled(item.message, ORIGIN_HEADER, queue), str(item.id)) for item in batch]
             outcomes = await self._send(self._settings.dead_queue, copies)
             await self.ack([item for item, outcome in zip(batch, outcomes, strict=True) if outcome == DELIVERED])
 
@@ -166,6 +172,19 @@ class Adapter:
         if not (policy := attributes.get("RedrivePolicy")):
             return None
         return float(attributes["VisibilityTimeout"]) * (int(json.loads(policy)["maxReceiveCount"]) + 1)
+
+    async def dead_letter_sources(self) -> list[str]:
+        url = await self._url(self._settings.dead_queue)
+        try:
+            response = await self._call("list_dead_letter_source_queues", QueueUrl=url)
+        except BrokerError as error:
+            if error.category in (Category.CREDENTIAL_REFUSED, Category.REJECTED):  # the permission is optional
+                return []
+            raise
+        return [source.rpartition("/")[2] for source in response.get("queueUrls", ())]
+
+    async def hazards(self) -> list[Hazard]:
+        return []
 
     async def setup(self) -> list[str]:
         queue, dead = self._settings.queue, self._settings.dead

@@ -13,12 +13,14 @@ from typing import Any, Final
 from redrive.bridge.broker import Received
 from redrive.bridge.message import ID_HEADER, Message, encode
 from redrive.domain.identity import from_text
+from redrive.domain.origin import Topology, locate
 from redrive.domain.outcome import Category
 from redrive.domain.values import MAX_NAME
 from redrive.errors import InvalidInput, PayloadTooLarge
 
 MAX_BODY: Final = 16 * 2**20
 """Size limit of an imported message's body, in bytes. It is RabbitMQ's default limit."""
+UNKNOWN_ORIGIN: Final = "?"
 _DELIVERY_COUNTERS: Final = ("x-delivery-count", "x-acquired-count")
 """Headers that RabbitMQ changes each time that it delivers a message."""
 _RABBITMQ_REASONS: Final[Mapping[str | None, Category]] = {
@@ -36,7 +38,7 @@ class Letter:
     Attributes:
         payload: The whole message, encoded.
         body_hash: SHA-256 of the body alone.
-        origin: The broker's name of the queue in which the message failed.
+        origin: The broker's name of the queue in which the message failed, or :data:`UNKNOWN_ORIGIN`.
         foreign_id: Identifies this failure of the message.
         unique: Whether no other message has this ``foreign_id``. False on RabbitMQ, where it is a hash.
         redelivered: Whether an earlier import may have stored the message without acknowledging it.
@@ -45,6 +47,7 @@ class Letter:
         job_id: Identifies the Celery task or BullMQ job across failures.
         task: The name of the Celery task or BullMQ job.
         expires_at: Time after which Celery discards the task, in microseconds UTC.
+        doubt: Why the origin is unknown or only assumed.
     """
 
     payload: bytes = field(repr=False)
@@ -58,14 +61,24 @@ class Letter:
     job_id: str | None
     task: str | None
     expires_at: int | None
+    doubt: str | None = None
 
 
-def read(kind: str, received: Received) -> Letter:
-    """Describe a message from a dead-letter queue. Raises :class:`InvalidInput` if it cannot be stored."""
+def read(kind: str, received: Received, topology: Topology | None = None) -> Letter:
+    """Describe a message from a dead-letter queue. Raises :class:`InvalidInput` if it cannot be stored.
+
+    Without ``topology``, the message keeps the origin that its adapter gave it.
+    """
     message = received.message
     if len(message.body) > MAX_BODY:
         raise PayloadTooLarge(f"a message of {len(message.body):,} bytes exceeds the import limit of 16 MiB")
-    origin = message.origin or {}
+    origin, doubt = dict(message.origin or {}), None
+    moved = "DeadLetterQueueSourceArn" in received.attributes
+    if topology is not None and kind != "bullmq" and not moved:
+        origin["queue"], routing_key, doubt = locate(message, topology)
+        if kind == "rabbitmq":
+            origin["routing_key"] = routing_key
+        message = replace(message, origin=origin)
     job: Mapping[str, Any]
     if kind == "bullmq":
         job_id = _sha256(repr((origin["job_id"], origin["timestamp"])).encode())
@@ -73,7 +86,6 @@ def read(kind: str, received: Received) -> Letter:
         foreign_id, reason = f"{job_id}:{origin['finished_on']}", Category.JOB_FAILED
     elif kind == "sqs":
         job = _celery_task(_kombu_headers(message.body))
-        moved = "DeadLetterQueueSourceArn" in received.attributes
         foreign_id, reason = str(received.id), Category.DELIVERY_LIMIT if moved else Category.UNSPECIFIED
     else:
         job = _celery_task(message.headers)
@@ -82,7 +94,7 @@ def read(kind: str, received: Received) -> Letter:
     return Letter(
         payload=encode(message),
         body_hash=_sha256(message.body),
-        origin=_label(origin.get("queue"), 255) or "?",
+        origin=_label(origin.get("queue"), 255) or UNKNOWN_ORIGIN,
         foreign_id=foreign_id,
         unique=kind != "rabbitmq",
         redelivered=received.redelivered,
@@ -91,6 +103,7 @@ def read(kind: str, received: Received) -> Letter:
         job_id=_label(job.get("id")),
         task=_label(job.get("task")),
         expires_at=_instant(job.get("expires")),
+        doubt=_label(doubt, 500),
     )
 
 
@@ -100,7 +113,7 @@ def _death_reason(headers: Mapping[str, Any], queue: str | None) -> str | None:
     for death in reversed(deaths) if isinstance(deaths, list) else ():
         if isinstance(death, dict) and death.get("queue") == queue:
             return _label(death.get("reason"))
-    return _label(headers.get("x-first-death-reason"))
+    return _label(headers.get("x-first-death-reason")) if headers.get("x-first-death-queue", queue) == queue else None
 
 
 def _content_hash(message: Message) -> str:

@@ -18,11 +18,13 @@ from redrive.bridge.letters import formats
 from redrive.bridge.letters.source import Source
 from redrive.bridge.letters.store import store
 from redrive.bridge.settings import QueueSettings
+from redrive.domain.origin import Topology
 from redrive.errors import Conflict, InvalidInput, LedgerError, RedriveError
 from redrive.ledger.base import Ledger
 from redrive.ledger.migrate import is_older
 from redrive.ledger.statements import sql
 from redrive.ledger.stats import fleet
+from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
 from redrive.worker.failures import Failures
@@ -62,9 +64,10 @@ class Importer:
 
     async def read_batch(self, wait_s: float = 0.0) -> int | None:
         """Import one batch. If the queue was empty instead, return the ledger time at which the read began."""
+        topology = await self._ledger.read(lambda tx: foreign_letters.topology(tx, self._source.key))
         began_at = self._ledger.estimate()
         if batch := await self._broker.receive(BATCH, wait_s, dead=True):
-            await self._import(batch)
+            await self._import(batch, topology)
             return None
         return began_at
 
@@ -72,11 +75,11 @@ class Importer:
         """Record that everything dead-lettered before ``at`` is imported, which ends the watches up to that time."""
         await self._ledger.transact(lambda tx, now: self._update(tx, "foreign_queue_drained", at), "maintenance")
 
-    async def _import(self, batch: Sequence[Received]) -> None:
+    async def _import(self, batch: Sequence[Received], topology: Topology) -> None:
         letters, stored, problem = [], [], None
         for received in batch:
             try:
-                letters.append(formats.read(self._source.queue.kind, received))
+                letters.append(formats.read(self._source.queue.kind, received, topology))
             except InvalidInput as error:
                 problem = error
             else:
@@ -137,6 +140,7 @@ def stopped(name: str, reason: str) -> Conflict:
 
 async def register(ledger: Ledger, source: Source) -> None:
     """Record the settings and depth of a source's queues. Raises :class:`Conflict` while older workers run."""
+    topology = await _topology(source)
     rows = [(one.name, source.key, one.queue, int(one.idempotent), *await _inspect(one)) for one in source.origins]
 
     def operation(tx: Tx, now: int) -> None:
@@ -148,8 +152,18 @@ async def register(ledger: Ledger, source: Source) -> None:
                     hint="upgrade or stop older workers, which would not halt a replay whose messages fail again",
                 )
         tx.many(sql("foreign_queue_save"), [(*row, now) for row in rows])
+        foreign_letters.save_topology(tx, source.key, topology)
 
     await ledger.transact(operation, "maintenance")
+
+
+async def _topology(source: Source) -> Topology:
+    """Describe the dead-letter queue, asking the broker whether queues outside the configuration use it."""
+    topology, broker = source.topology(), open_broker(source.queue)
+    try:
+        return replace(topology, shared=len({*topology.queues, *await broker.dead_letter_sources()}) > 1)
+    finally:
+        await broker.close()
 
 
 async def _inspect(queue: QueueSettings) -> tuple[int, int | None]:

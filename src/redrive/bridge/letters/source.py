@@ -8,6 +8,7 @@ from typing import NamedTuple, Self
 from urllib.parse import unquote, urlsplit
 
 from redrive.bridge.settings import QueueSettings
+from redrive.domain.origin import Topology
 from redrive.errors import ConfigError
 
 
@@ -37,6 +38,24 @@ class Source(NamedTuple):
         key = _key(queue)
         alike = (one for _, one in sorted(queues.items()) if _dead_name(one) == _dead_name(queue))
         return cls(key, queue, tuple(one for one in alike if _key(one) == key))
+
+    def topology(self) -> Topology:
+        """Describe the dead-letter queue as configured. Raises :class:`ConfigError` if it has two default origins."""
+        defaults = {queue.queue: queue.name for queue in self.origins if queue.default_origin}
+        if len(defaults) > 1:
+            raise ConfigError(
+                f"queues {' and '.join(defaults.values())} share a dead-letter queue, and each has default_origin",
+                param="queues",
+                hint="set default_origin on only one of them",
+            )
+        bindings: dict[str, dict[str, list[str]]] = {}
+        for queue in self.origins:
+            if queue.bindings is not None:
+                patterns = bindings.setdefault(queue.queue, {})
+                for exchange, pattern in queue.bindings:
+                    patterns.setdefault(exchange, []).append(pattern)
+        names = sorted({queue.queue for queue in self.origins})
+        return Topology(names, self.queue.dead or "", len(names) > 1, next(iter(defaults), None), bindings)
 
     def owner(self, origin: str) -> QueueSettings:
         """Return the configured queue that the broker calls ``origin``, or else the queue being imported."""

@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple
 
-from redrive.bridge.letters.formats import Letter
+from redrive.bridge.letters.formats import UNKNOWN_ORIGIN, Letter
 from redrive.bridge.letters.source import Source
 from redrive.bridge.message import CONTENT_TYPE
 from redrive.bridge.settings import QueueSettings
@@ -20,6 +21,7 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle.close import bury, end_waiting, note, state_of
 from redrive.ledger.queries.ambiguity import IMPORTED
 from redrive.ledger.statements import sql, steady
+from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
 
@@ -52,10 +54,12 @@ def store(tx: Tx, now: int, ledger: Ledger, source: Source, letters: Sequence[Le
     counts = Counter(imported=len(entries), already_imported=len(letters) - len(entries))
     if not entries:
         return counts
+    if any(entry.letter.origin not in (entry.queue.queue, UNKNOWN_ORIGIN) for entry in entries):
+        foreign_letters.save_topology(tx, source.key, replace(foreign_letters.topology(tx, source.key), shared=True))
     for entry, made in zip(entries, ledger.accept_own(tx, now, [_delivery(one) for one in entries]), strict=True):
         if made.decided is not Decided.CREATED:
             raise Conflict(f"a message has the key of delivery {identity.to_text('dlv', made.delivery_id)}")
-        lineage = _lineage(tx, entry) if entry.copy_of is None else entry.copy_of
+        lineage = _lineage(tx, source, entry) if entry.copy_of is None else entry.copy_of
         _dead_letter(tx, now, made.seq, entry, lineage, actor)
         counts["failed_again"] += lineage.parent is not None
         counts["possible_copies"] += entry.copy_of is not None
@@ -74,6 +78,9 @@ def _new_entries(tx: Tx, source: Source, letters: Sequence[Letter]) -> list[_Ent
     for letter in letters:
         queue = source.owner(letter.origin)
         known = tx.rows(sql("foreign_known"), (queue.name, letter.foreign_id))
+        # An interrupted import of a sibling stored the letter there if its origin was unknown.
+        for sibling in source.origins if letter.redelivered else ():
+            known = known or tx.rows(sql("foreign_known"), (sibling.name, letter.foreign_id))
         if letter.unique and (known or seen[letter.foreign_id]):
             continue
         seen[letter.foreign_id] += 1
@@ -100,15 +107,24 @@ def _delivery(entry: _Entry) -> NewDelivery:
     )
 
 
-def _lineage(tx: Tx, entry: _Entry) -> _Lineage:
+def _lineage(tx: Tx, source: Source, entry: _Entry) -> _Lineage:
     """Find the replayed letter that has now failed again. The body is compared only if the message has no ID."""
-    letter, queue = entry.letter, entry.queue.name
-    found = tx.rows(sql("foreign_parent_by_id"), (letter.sent_as, letter.origin)) if letter.sent_as else []
-    if not found and letter.job_id:
-        found = tx.rows(sql("foreign_parent_by_job"), (queue, letter.job_id))
-    if not letter.sent_as and not letter.job_id:
-        found = tx.rows(sql("foreign_parent_by_body"), (queue, letter.body_hash))
-    return next((_Lineage(parent, replays + 1) for parent, replays in found), _Lineage())
+    letter = entry.letter
+
+    def parent(statement: str, *parameters: object) -> _Lineage | None:
+        for seq, replays in tx.rows(sql(statement), parameters):
+            # A consumer can forward the message with its IDs, and a failure downstream is not the replay's.
+            if letter.origin in (UNKNOWN_ORIGIN, foreign_letters.find(tx, [seq])[seq].origin):
+                return _Lineage(seq, replays + 1)
+        return None
+
+    lineage = parent("foreign_parent_by_id", letter.sent_as) if letter.sent_as else None
+    for queue in source.origins:  # the parent can be stored under a sibling of its origin
+        if letter.job_id:
+            lineage = lineage or parent("foreign_parent_by_job", queue.name, letter.job_id)
+        elif not letter.sent_as:
+            lineage = lineage or parent("foreign_parent_by_body", queue.name, letter.body_hash)
+    return lineage or _Lineage()
 
 
 def _dead_letter(tx: Tx, now: int, seq: int, entry: _Entry, lineage: _Lineage, actor: str) -> None:
@@ -127,9 +143,12 @@ def _dead_letter(tx: Tx, now: int, seq: int, entry: _Entry, lineage: _Lineage, a
 def _describe(tx: Tx, letter: Letter, lineage: _Lineage) -> str:
     """Write the import's line in the delivery's timeline."""
     what = f"task {letter.task}" if letter.task else "the message"
-    text = f"{what} failed in queue {letter.origin} ({letter.reason})"
+    where = "an unknown queue" if letter.origin == UNKNOWN_ORIGIN else f"queue {letter.origin}"
+    text = f"{what} failed in {where} ({letter.reason})"
     if lineage.parent is not None:
         text += f" after replay {lineage.replays}"
         for row in tx.rows(sql("delivery_named"), (lineage.parent,)):  # none after a purge
             text += f", sent as {identity.to_text('dlv', bytes(row[0]))}"
+    if letter.doubt:
+        text += f"; the queue is {'unknown' if letter.origin == UNKNOWN_ORIGIN else 'assumed'} because {letter.doubt}"
     return text

@@ -23,7 +23,7 @@ DryRun = Annotated[bool, typer.Option("--dry-run", help="Count the dead letters 
 _NOTES: Final = {
     "failed_again": "failed again after a replay",
     "possible_copies": "may be copies from an interrupted import, so plans leave them out",
-    "unknown_origin": "failed in queues that are not configured, and cannot be replayed until they are",
+    "unknown_origin": "failed in an unknown or unconfigured queue, so plans leave them out; their timelines say why",
     "already_imported": "had been imported before",
 }
 

@@ -3,6 +3,18 @@
 -- name: foreign_queues
 -- Every queue whose dead letters have been imported, as foreign_letters.ForeignQueue.
 SELECT queue, source, origin, idempotent, watch_us, depth, checked_at, stopped FROM {schema}.foreign_queue
+WHERE source <> ''
+
+-- name: foreign_topology
+-- A dead-letter queue's origin.Topology as JSON. Its row has an empty source, so no release takes it for a queue, and a
+-- name that no queue can have. $1 source
+SELECT origin FROM {schema}.foreign_queue WHERE queue = 'topology of ' || $1::text
+
+-- name: foreign_topology_save
+-- $1 source $2 JSON
+INSERT INTO {schema}.foreign_queue (queue, source, origin, idempotent, watch_us, checked_at)
+VALUES ('topology of ' || $1::text, '', $2::text, 0, 0, 0)
+ON CONFLICT (queue) DO UPDATE SET origin = excluded.origin
 
 -- name: foreign_queue_save
 -- Parameters in column order.
@@ -47,9 +59,9 @@ ORDER BY ordinal DESC LIMIT 1
 
 -- name: foreign_parent_by_id
 -- The seq and replays of the letter that a redrive-id names, even if only its tombstone is left.
--- $1 delivery_id $2 origin
+-- $1 delivery_id
 SELECT f.seq, f.replays FROM {schema}.identity i CROSS JOIN {schema}.foreign_letter f
-WHERE i.delivery_id = $1::bytea AND f.seq = i.seq AND f.origin = $2::text
+WHERE i.delivery_id = $1::bytea AND f.seq = i.seq
 
 -- name: foreign_parent_by_job
 -- The newest replayed letter of a job. A purged letter counts as replayed. $1 queue $2 job ID
@@ -69,11 +81,22 @@ WHERE f.body_hash = $2::text AND f.queue = $1::text AND f.seq <= (SELECT max(seq
 ORDER BY f.seq DESC LIMIT 1
 
 -- name: foreign_find (postgres)
--- The imported letters among these deliveries: seq and the fields of foreign_letters.ForeignLetter. $1 seqs
-SELECT seq, origin, expires_at, replays FROM {schema}.foreign_letter WHERE seq = ANY ($1::text::bigint[])
+-- The imported letters among these deliveries, as foreign_letters._Row. $1 seqs
+SELECT f.seq, f.queue, f.origin, f.reason, f.expires_at, f.replays,
+       (SELECT length(d.payload) FROM {schema}.delivery d WHERE d.seq = f.seq)
+FROM {schema}.foreign_letter f WHERE f.seq = ANY ($1::text::bigint[])
 
 -- name: foreign_find (sqlite)
-SELECT seq, origin, expires_at, replays FROM foreign_letter WHERE seq IN (SELECT value FROM json_each(?1))
+SELECT f.seq, f.queue, f.origin, f.reason, f.expires_at, f.replays,
+       (SELECT length(d.payload) FROM delivery d WHERE d.seq = f.seq)
+FROM foreign_letter f WHERE f.seq IN (SELECT value FROM json_each(?1))
+
+-- name: foreign_payloads (postgres)
+-- $1 seqs
+SELECT seq, payload FROM {schema}.delivery WHERE seq = ANY ($1::text::bigint[])
+
+-- name: foreign_payloads (sqlite)
+SELECT seq, payload FROM delivery WHERE seq IN (SELECT value FROM json_each(?1))
 
 -- name: foreign_forget (postgres)
 -- $1 seqs of deleted tombstones

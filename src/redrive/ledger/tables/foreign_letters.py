@@ -1,12 +1,20 @@
-"""Read access to dead letters imported from brokers. ``redrive.bridge.letters`` writes them."""
+"""Dead letters imported from brokers, and the queues that they came from. ``redrive.bridge.letters`` imports them."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
-from typing import NamedTuple
+import json
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import asdict, replace
+from typing import Final, NamedTuple
 
+from redrive.domain.message import decode
+from redrive.domain.origin import Origin, Topology, locate
+from redrive.domain.outcome import Category
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx, int_array
+
+_READ_BYTES: Final = 16 * 2**20
+"""Size after which no more payloads are added to one query."""
 
 
 class ForeignQueue(NamedTuple):
@@ -29,9 +37,24 @@ class ForeignLetter(NamedTuple):
     """The facts about an imported message that a replay plan needs."""
 
     origin: str
+    """The broker's name of the queue in which the message failed, or an empty string if that is unknown."""
     expires_at: int | None
     replays: int
     """Number of times that the message was replayed and failed again before this import."""
+    routing_key: str = ""
+    """The RabbitMQ routing key with which the message reached its origin."""
+
+
+class _Row(NamedTuple):
+    seq: int
+    queue: str
+    origin: str
+    """The importer's conclusion, which may rest on an assumption or an earlier configuration."""
+    reason: str
+    expires_at: int | None
+    replays: int
+    size: int | None
+    """Length of the payload, or None once ledger retention has deleted it."""
 
 
 def queues(tx: Tx) -> dict[str, ForeignQueue]:
@@ -39,10 +62,57 @@ def queues(tx: Tx) -> dict[str, ForeignQueue]:
     return {row[0]: ForeignQueue._make(row) for row in tx.rows(sql("foreign_queues"))}
 
 
+def topology(tx: Tx, source: str) -> Topology:
+    """Return the recorded facts about a dead-letter queue."""
+    for (document,) in tx.rows(sql("foreign_topology"), (source,)):
+        return Topology(**json.loads(document))
+    # Earlier releases recorded only the queues.
+    origins = sorted({queue.origin for queue in queues(tx).values() if queue.source == source})
+    return Topology(origins, shared=len(origins) > 1)
+
+
+def save_topology(tx: Tx, source: str, facts: Topology) -> None:
+    """Record the facts about a dead-letter queue. Once shared it stays so, as its letters have mixed origins."""
+    facts = replace(facts, shared=facts.shared or topology(tx, source).shared)
+    tx.run(sql("foreign_topology_save"), (source, json.dumps(asdict(facts))))
+
+
 def find(tx: Tx, seqs: Collection[int]) -> dict[int, ForeignLetter]:
-    """Return the imported letters among these deliveries, by seq."""
-    rows = tx.rows(sql("foreign_find"), (int_array(tx, seqs),)) if seqs else []
-    return {seq: ForeignLetter._make(rest) for seq, *rest in rows}
+    """Return the imported letters among these deliveries, by seq. Origins follow the current topology."""
+    rows = [_Row._make(row) for row in tx.rows(sql("foreign_find"), (int_array(tx, seqs),))] if seqs else []
+    letters = {row.seq: ForeignLetter(row.origin, row.expires_at, row.replays) for row in rows}
+    # A BullMQ job never leaves its queue.
+    if messages := [row for row in rows if row.size and row.reason != Category.JOB_FAILED]:
+        known = queues(tx)
+        topologies = {name: topology(tx, known[name].source) for name in {row.queue for row in messages}}
+        for row, payload in _payloads(tx, messages):
+            origin = _locate(row, payload, topologies[row.queue])
+            letters[row.seq] = ForeignLetter(origin.queue, row.expires_at, row.replays, origin.routing_key)
+    return letters
+
+
+def _locate(row: _Row, payload: bytes, facts: Topology) -> Origin:
+    try:
+        message = decode(payload)
+    except (ValueError, TypeError, KeyError):  # a damaged payload must not keep other letters from being replayed
+        return Origin("", "")
+    is_sqs = "routing_key" not in (message.origin or {})
+    if is_sqs and row.reason != Category.UNSPECIFIED:  # SQS itself moved the message, and named its source
+        return Origin(row.origin, "")
+    return locate(message, facts)
+
+
+def _payloads(tx: Tx, rows: Sequence[_Row]) -> Iterator[tuple[_Row, bytes]]:
+    """Yield each row with its payload, holding a bounded number of bytes at a time."""
+    batch: dict[int, _Row] = {}
+    size = 0
+    for row in rows:
+        batch[row.seq] = row
+        size += row.size or 0
+        if size >= _READ_BYTES or row is rows[-1]:
+            for seq, payload in tx.rows(sql("foreign_payloads"), (int_array(tx, batch),)):
+                yield batch[seq], bytes(payload)
+            batch, size = {}, 0
 
 
 def origin_of(known: Mapping[str, ForeignQueue], name: str, origin: str) -> ForeignQueue | None:

@@ -1,0 +1,117 @@
+"""Broker messages, and the JSON document in which the ledger stores them without losing types."""
+
+from __future__ import annotations
+
+import json
+import math
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from decimal import Decimal
+from typing import Any, Final
+
+from redrive.errors import PayloadInvalid
+
+CONTENT_TYPE: Final = "application/vnd.redrive.message+json"
+"""Content type of a delivery whose payload was written by :func:`encode`."""
+ID_HEADER: Final = "redrive-id"
+"""The header, attribute or stream field that carries the delivery ID."""
+ORIGIN_HEADER: Final = "redrive-origin"
+"""The attribute or stream field that names the queue from which redrive moved a poison message."""
+
+
+@dataclass(frozen=True, slots=True)
+class Typed:
+    """A header value with a broker's own type, such as SQS's ``Number.int`` or AMQP's 64-bit ``long``."""
+
+    type: str
+    value: str | bytes | int
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """The content of a message.
+
+    Attributes:
+        body: The message body. For BullMQ, the job's data as JSON.
+        headers: AMQP headers, SQS message attributes, further Redis stream fields, or a BullMQ job's name and options.
+        group: The SQS message group ID.
+        properties: AMQP properties other than headers, such as ``content_type``.
+        origin: Set on imported dead letters only. ``queue`` names the queue to return the message to, and is empty
+            if that is unknown. RabbitMQ adds ``routing_key``, and BullMQ adds ``job_id``, ``timestamp`` and
+            ``finished_on``.
+    """
+
+    body: bytes = field(repr=False)
+    headers: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    group: str | None = None
+    properties: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    origin: Mapping[str, Any] | None = None
+
+
+def encode(message: Message) -> bytes:
+    """Encode a message so that equal messages give equal bytes. Raises :class:`PayloadInvalid` for unknown types."""
+    document: dict[str, Any] = {}
+    try:
+        document["body"] = message.body.decode()
+    except UnicodeDecodeError:
+        document["body"] = _tag(message.body)
+    try:
+        for name in ("headers", "group", "properties"):
+            if value := getattr(message, name):
+                document[name] = _tag(value)
+        if message.origin is not None:
+            document["origin"] = _tag(message.origin)
+        return json.dumps(document, ensure_ascii=False, sort_keys=True, separators=(",", ":")).encode()
+    except (ValueError, RecursionError):
+        raise PayloadInvalid("a header is not valid Unicode or is nested too deeply", param="headers") from None
+
+
+def decode(payload: bytes, content_type: str = CONTENT_TYPE) -> Message:
+    """Return the message stored in a delivery. A payload of any other content type is itself the message body."""
+    if content_type != CONTENT_TYPE:
+        return Message(payload, properties={"content_type": content_type})
+    document = _DECODER.decode(payload.decode())
+    body = document.pop("body")
+    return Message(body.encode() if isinstance(body, str) else body, **document)
+
+
+def _tag(value: Any) -> Any:
+    """Convert a value to JSON, writing the types that JSON lacks as ``{"$type": ...}``."""
+    match value:
+        case float() if not math.isfinite(value):
+            return {"$float": repr(value)}
+        case None | str() | int() | float():
+            return value
+        case bytes():
+            return {"$bytes": b64encode(value).decode()}
+        case Decimal():
+            return {"$decimal": str(value)}
+        case datetime():
+            return {"$time": value.isoformat()}
+        case Typed():
+            return {"$typed": [value.type, _tag(value.value)]}
+        case list() | tuple():
+            return [_tag(item) for item in value]
+        case Mapping() if all(isinstance(key, str) and key not in _TAGS for key in value):
+            return {key: _tag(item) for key, item in value.items()}
+        case Mapping():
+            return {"$pairs": [[_tag(key), _tag(value[key])] for key in sorted(value, key=repr)]}
+    raise PayloadInvalid(f"a header cannot contain a value of type {type(value).__name__}", param="headers")
+
+
+def _untag(document: dict[str, Any]) -> Any:
+    tag = next(iter(document), "")
+    return _TAGS[tag](document[tag]) if tag in _TAGS else document
+
+
+_TAGS: Final[Mapping[str, Callable[[Any], Any]]] = {
+    "$bytes": b64decode,
+    "$decimal": Decimal,
+    "$float": float,
+    "$pairs": dict,
+    "$time": datetime.fromisoformat,
+    "$typed": lambda pair: Typed(*pair),
+}
+_DECODER: Final = json.JSONDecoder(object_hook=_untag)
