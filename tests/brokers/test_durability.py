@@ -62,6 +62,17 @@ def test_check_warns_about_rabbitmq_queues_that_are_not_durable(rabbitmq_url: st
             assert states(rabbit.table()) == ["ok", *["warning"] * count]
 
 
+def test_check_warns_about_consuming_a_rabbitmq_stream(rabbitmq_url: str) -> None:
+    with closing(Rabbit(rabbitmq_url)) as rabbit:
+        for kind, warnings in (("quorum", []), ("stream", ["warning"])):
+            rabbit.channel.queue_delete(rabbit.orders)
+            rabbit.channel.queue_declare(
+                rabbit.orders, durable=True, auto_delete=False, arguments={"x-queue-type": kind}
+            )
+            assert states(rabbit.table()) == ["ok"]
+            assert states(rabbit.table(consume="ship", key="id")) == ["ok", *warnings]
+
+
 @pytest.mark.parametrize("kind", ["redis-stream", "bullmq"])
 def test_check_warns_about_redis_without_an_append_only_file(request: pytest.FixtureRequest, kind: str) -> None:
     with RedisServer() as server, redis.Redis.from_url(server.url) as client:

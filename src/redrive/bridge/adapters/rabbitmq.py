@@ -173,22 +173,27 @@ class Adapter:
         return []
 
     async def hazards(self) -> list[Hazard]:
-        advice = "declare it again as a durable queue"
-        return [
-            Hazard(f"{queue} is not durable, so a broker restart deletes it and its messages", advice)
-            for queue in (self._settings.queue, self._settings.dead)
-            if queue and await self._is_transient(queue)
-        ]
+        settings, hazards = self._settings, []
+        for queue in filter(None, (settings.queue, settings.dead)):
+            difference = await self._difference(queue)
+            if "inequivalent arg 'durable'" in difference:
+                problem = f"{queue} is not durable, so a broker restart deletes it and its messages"
+                hazards.append(Hazard(problem, "declare it again as a durable queue"))
+            elif settings.consume and queue == settings.queue and difference.endswith("'stream'"):
+                problem = f"{queue} is a stream, so workers skip the messages that arrive while they are disconnected"
+                hazards.append(Hazard(problem, "consume a classic or quorum queue with the same bindings"))
+        return hazards
 
-    async def _is_transient(self, queue: str) -> bool:
-        """Find out from the refusal of a declaration, since AMQP has no query for a queue's properties.
+    async def _difference(self, queue: str) -> str:
+        """Return the broker's refusal to declare ``queue`` as durable and classic. AMQP cannot query its properties.
 
-        The invalid TTL ensures that nothing is created. Without the configure permission, the result is False.
+        The invalid TTL ensures that the declaration creates nothing.
         """
+        arguments = {"x-queue-type": "classic", "x-message-ttl": -1}
         async with self._connection.temporary(queue) as channel:
             with contextlib.suppress(BrokerError):
-                await channel.call("queue_declare", queue, durable=True, arguments={"x-message-ttl": -1})
-            return "inequivalent arg 'durable'" in channel.refusal
+                await channel.call("queue_declare", queue, durable=True, arguments=arguments)
+            return channel.refusal
 
     async def setup(self) -> list[str]:
         queue, dead, exchange = self._settings.queue, self._settings.dead, self._settings.exchange
