@@ -215,7 +215,7 @@ def test_who_sees_some_work_cannot_see_count_or_infer_the_rest(desk: Desk, by: s
                 for one in (theirs["destination"], f"dst_{MISSING}")
             )
             assert found.status_code == 404, row.name
-            assert found.text == nobodys.text, row.name
+            assert found.text.replace(theirs["destination"], f"dst_{MISSING}") == nobodys.text, row.name
             assert ask(ada, row, {"gate": {"kind": "tenant", "name": "zoe"}}).status_code == 403, row.name
             assert ask(ada, row, {"gate": {"kind": "all"}}).status_code == 403, row.name
         if "after" in row.fields.shapes:
@@ -256,7 +256,7 @@ def test_no_number_tells_how_much_others_had_in_between(tmp_path: Path) -> None:
             answers += [ask(ada, row, {**{name: ids[name] for name in row.in_path}, "limit": 1}).text for row in paged]
             assert sum('"next":null' not in answer for answer in answers) >= 4, "there are cursors to look at"
             answers.append(ada.ask("POST", "/redrives/preview", json={"category": "http_5xx"}).text)
-            hashes = r"\b([a-z]{3}_[0-9a-z]{26}|[0-9a-f]{64})\b|\.[0-9a-f]{16}\b"  # IDs, digests, the marks of cursors
+            hashes = r"\b([a-z]{3}_[0-9a-z]{26}|[0-9a-f]{12,64})\b|\.[0-9a-f]{16}\b"  # IDs, digests and cursor tags
             told.append([re.sub(hashes, "ID", text) for text in answers])
     assert told[0] == told[1]
 

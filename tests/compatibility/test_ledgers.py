@@ -35,7 +35,7 @@ DONE: dict[str, list[tuple[str, Any, Key, str]]] = {
 }
 """Work that each ledger knows: (handler, payload, key, tenant)."""
 RELEASES = list(DONE)
-ANN = Actor("ann", Role.OPERATOR, "cli")
+ANN = Actor("ann", Role.ADMIN, "cli")
 """Earlier releases knew no roles: her entries go on where theirs end."""
 
 

@@ -32,7 +32,7 @@ from redrive.ledger.tables.audit import GENESIS, append_audit, audit_digest
 from redrive.ledger.tx import Tx
 from redrive.operations.audit import Audit, AuditFilter, Change, csv_lines
 
-ANN = Actor("ann@example.com", Role.OPERATOR, "cli")
+ANN = Actor("ann@example.com", Role.ADMIN, "cli")
 Run = Callable[..., int]
 
 
@@ -133,7 +133,7 @@ def test_each_decision_says_who_did_what_from_what_to_what_why_and_from_where(de
         (f"released delivery {delivery}", "held → waiting", "fine"),
         (f"cancelled delivery {delivery}", "waiting → cancelled", "twice"),
     ]
-    assert {(item.entry.actor, item.entry.role, item.entry.source) for item in found} == {(ANN, "operator", "cli")}
+    assert {(item.entry.actor, item.entry.role, item.entry.source) for item in found} == {(ANN, "admin", "cli")}
     stored = json.dumps([entry.as_dict() for entry in app.audit.export()])
     assert not re.search("t0ken|t1ken|s3ven|e1ght", stored)
     assert app.audit.verify().ok

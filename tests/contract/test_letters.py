@@ -75,8 +75,7 @@ def test_what_its_receiver_has_confirmed_counts_as_done(desk: Desk) -> None:
     operations = Operations(desk.ledger)
     assert operations.show(one).effect == "in_doubt"
     ann = Actor("ann", Role.OPERATOR, "cli", tenants=frozenset({"others"}))
-    with pytest.raises(Forbidden, match="other tenants"):
-        letters(desk).discard(Selection(), reason="asked acme", actor=ann)
+    assert letters(desk).discard(Selection(), reason="asked acme", actor=ann) == 0
     with pytest.raises(Forbidden, match="viewer cannot close dead letters"):
         letters(desk).discard(Selection(), reason="asked acme", actor=Actor("eve", Role.VIEWER))
     assert letters(desk).discard(Selection(DeadFilter(tenant="acme")), reason="asked acme", applied=True) == 1

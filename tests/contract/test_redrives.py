@@ -591,7 +591,7 @@ def test_roles_and_tenants_have_their_bounds(desk: Desk) -> None:
         (Selection(DeadFilter(tenant="zoe")), Pacing(), ADA, "is 2/s"),
         (Selection(), slow, ADA, "one tenant at a time"),
         (acme, slow, Actor("eve", Role.VIEWER), "a viewer cannot plan"),
-        (acme, slow, Actor("zac", Role.ADMIN, tenants=frozenset({"zoe"})), "other tenants"),
+        (acme, slow, Actor("zac", Role.ADMIN, tenants=frozenset({"zoe"})), "these tenants: zoe"),
     ]
     for selection, pacing, actor, why in refused:
         with pytest.raises(Forbidden, match=why):

@@ -57,3 +57,9 @@ def test_each_baseline_is_named_after_its_version_and_commit() -> None:
     for baseline in BASELINES:
         assert re.fullmatch(r"[0-9a-f]{40}", commit := baseline["commit"])
         assert baseline["version"] == f"{version_at(commit)}+{commit[:7]}"
+
+
+def test_the_version_is_newer_than_every_baseline() -> None:
+    """A build with the same version would replace this one's PostgreSQL functions with its own."""
+    for baseline in BASELINES:
+        assert is_older(Version(baseline["version"]).public, __version__), "increment the development version"

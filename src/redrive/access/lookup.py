@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 from redrive.domain.actor import DEFAULT_TENANT, Actor, event_types_of, is_confined, sees, sees_all, tenants_of
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.gates import Gate, GateKind
-from redrive.domain.identity import from_text, to_text
+from redrive.domain.identity import from_text
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.limits import gate_names
 from redrive.ledger.queries import timeline
@@ -174,10 +174,9 @@ def find_destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -
     use it. If it is ``DEFAULT_TENANT``, a name is searched only in the actor's only tenant, or else in ``default``.
     """
     covered = tenants(actor, tenant)
-    with contextlib.suppress(InvalidInput):  # not an ID
-        row = destinations.find(tx, to_text("dst", from_text("dst", name)))
-        if row is not None and (covered is None or row.tenant in covered) and _subscribers(tx, actor, [row]):
-            return row
+    row = destinations.find(tx, name) if name.startswith("dst_") else None
+    if row is not None and (covered is None or row.tenant in covered) and _subscribers(tx, actor, [row]):
+        return row
     if tenant is DEFAULT_TENANT and (covered is None or len(covered) != 1):
         covered = frozenset({"default"}) & (covered or {"default"})
     rows = _subscribers(tx, actor, _named(tx, name, covered))

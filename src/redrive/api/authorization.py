@@ -158,7 +158,19 @@ def _id(prefix: str) -> Kind:
 
 DeliveryId = Annotated[str, _id("dlv"), says("Delivery ID.")]
 RedriveId = Annotated[str, _id("rdr"), says("Replay ID.")]
-DestinationName = Annotated[str, says("Destination ID or name.")]
+_DESTINATION_ID: Final = _id("dst")
+
+
+def _destination(value: Any, where: str, caller: Caller) -> Any:
+    text = read_text(value, where, caller)
+    return text.removeprefix("name:") if text.startswith("name:") else _DESTINATION_ID.read(text, where, caller)
+
+
+DestinationName = Annotated[
+    str,
+    Kind({"type": "string", "pattern": "^(dst_[0-9A-Za-z]{26}|name:.+)$"}, _destination),
+    says("Destination ID, or `name:` followed by the destination's name."),
+]
 
 
 # Pause and limit scopes

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import functools
 import inspect
-from typing import Any, TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
 from redrive.domain.actor import Actor
 
 T = TypeVar("T")
+_UNBOUND: Final = ("destination_names", "labels")
+"""Lookups of display names. A suggested command must know whether another tenant uses the same name."""
 
 
 def bind(backend: T, actor: Actor) -> T:
@@ -24,7 +26,9 @@ class _Bound:
     def __getattr__(self, name: str) -> Any:
         value = getattr(self._target, name)
         if inspect.ismethod(value):
-            return functools.partial(value, actor=self._actor) if _takes_actor(value) else value
+            return (
+                functools.partial(value, actor=self._actor) if _takes_actor(value) and name not in _UNBOUND else value
+            )
         is_service = any(_takes_actor(member) for member in vars(type(value)).values() if inspect.isfunction(member))
         return _Bound(value, self._actor) if is_service else value
 

@@ -17,7 +17,7 @@ from urllib3.exceptions import HTTPError
 from redrive import errors
 from redrive.client.pool import Pool
 from redrive.domain.actor import Actor, Role, is_confined
-from redrive.domain.identity import from_text
+from redrive.domain.identity import from_text, is_id
 from redrive.domain.payload import canonical_json
 from redrive.errors import ConfigError, LedgerUnavailable, NotFound, RedriveError, TooMuchWaiting
 
@@ -143,6 +143,8 @@ def route(template: str, **values: str) -> str:
             from_text(_ID_PREFIXES[name], value.strip())
         elif "/" in value or not value.strip(". "):
             raise NotFound(f"there is no {name} {value!r}", param="name")
+        elif name == "destination" and not (value.startswith("dst_") and is_id(value)):
+            values[name] = f"name:{value}"
     return template.format_map({name: value.strip() for name, value in values.items()})
 
 

@@ -87,7 +87,7 @@ LEFT_OUT: Final[Mapping[str, tuple[str, str]]] = {
     LeftOut.CLOSED: ("Cancelled or discarded", "Publish or enqueue them again if still needed"),
     LeftOut.POSSIBLE_COPY: ("May have been imported twice", "To replay them, filter by the error possible_copy"),
     LeftOut.TASK_EXPIRED: ("Expired task, which Celery would discard", "Send the task again if still needed"),
-    LeftOut.UNKNOWN_ORIGIN: ("Failed in a queue that is not configured", "Add it to [queues], then import again"),
+    LeftOut.UNKNOWN_ORIGIN: ("Failed in an unknown or unconfigured queue", "Update [queues], then import again"),
 }
 SKIPPED: Final[Mapping[str, str]] = {
     "took_effect": "already took effect",

@@ -40,7 +40,7 @@ class LeftOut(enum.StrEnum):
     TASK_EXPIRED = "task_expired"
     """The imported Celery task has expired, so Celery would discard it."""
     UNKNOWN_ORIGIN = "unknown_origin"
-    """The imported message failed in a queue that is not configured."""
+    """The imported message failed in a queue that is unknown or not configured."""
     DESTINATION_REMOVED = "destination_removed"
     NOT_DELIVERED = "not_delivered"
     """The delivery requested for a resend has not been delivered."""

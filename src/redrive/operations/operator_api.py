@@ -447,7 +447,7 @@ class Operations:
 
         return self._ledger.read_sync(view)
 
-    @operation(Role.ADMIN, "purge the ledger")
+    @operation(Role.OPERATOR, "purge the ledger")
     def purge(
         self,
         rules: RetentionRules,
@@ -477,7 +477,7 @@ class Operations:
 
         return verify(self._ledger, progress)
 
-    @operation(Role.ADMIN, "repair the clock")
+    @operation(Role.OPERATOR, "repair the clock")
     def repair_clock(self, *, actor: str, reason: str | None = None) -> ClockRepair:
         """Reset ledger time to this host's clock after an incorrect clock moved it into the future.
 

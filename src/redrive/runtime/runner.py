@@ -248,7 +248,7 @@ async def _work(
     disabling = Disabling(ledger, app.destinations, app.tell, after_us=rules.disable_us, probe_us=rules.probe_us)
     async with (
         _sender() as sender,
-        open_outboxes(app.queues.values()) as outboxes,
+        open_outboxes(app.queues.values(), ledger) as outboxes,
         isolated_handlers(app, wrapped, solo_command) as isolated,
     ):
         handlers: dict[str, Handler] = {**wrapped, **isolated, **outboxes}

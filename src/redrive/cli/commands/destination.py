@@ -19,7 +19,7 @@ from redrive.cli.values import complete_destination
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
 from redrive.domain.values import duration_us
-from redrive.errors import InvalidInput
+from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.records import span
 from redrive.webhooks.observation import Failure
 from redrive.webhooks.settings import DestinationSettings
@@ -199,7 +199,10 @@ def _closed(session: Session, found: Destination) -> list[str]:
         Gate(GateKind.DESTINATION, found.destination_id),
         Gate(GateKind.CREDENTIAL, found.settings.credential_scope or ""),
     )
-    over = [view for view in session.backend().limits.list() if view.gate in own]
+    try:
+        over = [view for view in session.backend().limits.list() if view.gate in own]
+    except Forbidden:  # the API token is restricted to some tenants
+        return []
     return [text for text in session.backend().insight.closed(over, session.now()) if text]
 
 

@@ -42,7 +42,7 @@ WHY: Final[Mapping[str, str]] = {
     LeftOut.CLOSED: "were cancelled or discarded",
     LeftOut.POSSIBLE_COPY: "may have been imported twice: to replay them, select them with --category possible_copy",
     LeftOut.TASK_EXPIRED: "are expired Celery tasks, which Celery would discard",
-    LeftOut.UNKNOWN_ORIGIN: "failed in a queue that is not configured: add it to [queues], then import again",
+    LeftOut.UNKNOWN_ORIGIN: "failed in an unknown or unconfigured queue: update [queues], then import again",
     LeftOut.DESTINATION_REMOVED: "have a destination that was removed",
     LeftOut.NOT_DELIVERED: "have not been delivered",
     LeftOut.UNSUBSCRIBED: "have an event type that the destination does not subscribe to",
