@@ -9,6 +9,7 @@ from typing import Any
 
 import psycopg
 import pytest
+from tests.acceptance.cli_rig import until
 from tests.acceptance.engine_support import FAST, drain, make, tries
 from tests.acceptance.postgres_callers import django_connection
 
@@ -48,8 +49,60 @@ def test_jobs_go_on_after_a_lost_connection(tmp_path: Path, database: str, kind:
             drain(app)
             assert tries(app, job)[-1] == ("delivered", "ok")
         assert len(tries(app, jobs[1])) == 2
-        if kind == "async":
-            asyncio.run(sync_to_async(lambda: connection.close())())
+        until(lambda: count(database) == 0)
+
+
+@pytest.mark.promise("job-django-connections")
+def test_many_async_jobs_share_few_connections_without_closing_each_others_cursors(
+    tmp_path: Path, database: str
+) -> None:
+    from asgiref.sync import sync_to_async
+
+    backends: list[int] = []
+    with django_connection(database) as connection, make(tmp_path, worker=WorkerSettings()) as app:
+        all_reading = asyncio.Barrier(40)
+
+        def open_cursor() -> Any:
+            cursor = connection.chunked_cursor()
+            cursor.execute("SELECT pg_backend_pid() FROM generate_series(1, 100)")
+            return cursor
+
+        @app.handler("job", policy=FAST, timeout="30s")
+        async def job(context: Any, rows: int) -> None:
+            cursor = await sync_to_async(open_cursor)()
+            await all_reading.wait()
+            for _ in range(rows):  # other jobs finish in the meantime
+                (backend,) = await sync_to_async(cursor.fetchone)()
+            await sync_to_async(cursor.close)()
+            backends.append(backend)
+
+        jobs = [app.enqueue("job", rows, key=rows).delivery_id for rows in range(1, 41)]
+        drain(app)
+        assert [tries(app, job) for job in jobs] == [[("delivered", "ok")]] * 40
+        assert len(set(backends)) == 16
+        until(lambda: count(database) == 0)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("kind", ["sync", "async"])
+def test_a_transaction_left_open_does_not_affect_later_jobs(tmp_path: Path, database: str, kind: str) -> None:
+    from asgiref.sync import sync_to_async
+    from django.db import transaction
+
+    with django_connection(database) as connection, make(tmp_path, worker=WorkerSettings(slots=1)) as app:
+
+        def sync(context: Any, payload: Any) -> None:
+            assert not connection.in_atomic_block
+            transaction.atomic(using=connection.alias).__enter__()
+
+        async def asynchronous(context: Any, payload: Any) -> None:
+            await sync_to_async(sync)(context, payload)
+
+        app.handler("job", policy=FAST)(sync if kind == "sync" else asynchronous)
+        jobs = [app.enqueue("job", key=number).delivery_id for number in range(3)]
+        drain(app)
+        assert [tries(app, job) for job in jobs] == [[("delivered", "ok")]] * 3
+        until(lambda: count(database) == 0)
 
 
 @pytest.mark.promise("job-django-connections", "job-few-threads")

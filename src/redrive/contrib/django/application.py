@@ -15,10 +15,12 @@ from django.db import connections
 from redrive.app import Redrive
 from redrive.contrib.django.conf import Config, check_keys, read_config
 from redrive.contrib.django.databases import is_testing, ledger_url, sqlite_url, temporary_database
+from redrive.contrib.django.worker_connections import fit_to_pools, prepare_connections
 from redrive.errors import ConfigError
 from redrive.ledger import opening
 from redrive.ledger.base import Ledger, Order
 from redrive.producer.rejections import Rejections
+from redrive.worker.settings import WorkerSettings
 
 T = TypeVar("T")
 WORKER_APP: Final = "redrive.contrib.django.worker:app"
@@ -39,6 +41,7 @@ class DjangoRedrive(Redrive):
         self._shared_url: str | None = None
         super().__init__("", environment=config.environment, **config.options)
         self._worker = replace(self._worker, solo_app=self._worker.solo_app or WORKER_APP)
+        self.hooks.on_worker_start(self._prepare_connections)
 
     def _begin_anew(self) -> None:
         self._following = threading.RLock()
@@ -48,6 +51,22 @@ class DjangoRedrive(Redrive):
     def connection(self) -> Any:
         """This thread's Django connection to the ledger's database."""
         return connections[self.config.database]
+
+    @property
+    def worker_settings(self) -> WorkerSettings:
+        """The settings for this application's workers. The default number of slots fits Django's connection pools."""
+        return fit_to_pools(super().worker_settings)
+
+    @worker_settings.setter
+    def worker_settings(self, settings: WorkerSettings) -> None:
+        self._worker = settings
+
+    def _prepare_connections(self) -> None:
+        if not is_testing():
+            settings = self.worker_settings
+            jobs = [job for job in self.job_handlers.values() if settings.runs(job.name)]
+            has_threads = any(not (job.is_async or job.isolate) for job in jobs)
+            prepare_connections(settings.thread_limit if has_threads else 0)
 
     @property
     def _name(self) -> object:

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from typing import Self
 
-from asgiref.sync import SyncToAsync
-from django.db import connections
-
 from redrive.contrib.django.application import app
 from redrive.contrib.django.discovery import discover_tasks
 from redrive.errors import ConfigError
 from redrive.ledger import opening
 from redrive.testing.clock import Clock
 from redrive.testing.sandbox import Sandbox
+from redrive.worker.django import close_async_connections
 
 
 class DjangoSandbox(Sandbox):
@@ -39,7 +37,6 @@ class DjangoSandbox(Sandbox):
         return super().__enter__()
 
     def __exit__(self, *exc: object) -> None:
-        # Async tasks query in this thread, whose connections would keep the test database from being destroyed.
-        SyncToAsync.single_thread_executor.submit(connections.close_all).result()
+        close_async_connections()  # they would keep the test database from being destroyed
         super().__exit__(*exc)
         app.init()
