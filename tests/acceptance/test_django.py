@@ -9,6 +9,7 @@ import subprocess
 import sys
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 import pytest
 from psycopg.conninfo import conninfo_to_dict
@@ -27,22 +28,28 @@ class Project:
     database: dict[str, object] = field(default_factory=dict)
     settings: dict[str, object] = field(default_factory=dict)
 
-    def manage(self, *arguments: str, status: int = 0) -> str:
-        """Run manage.py from another directory, and return its output."""
+    def start(self, *arguments: str, **options: Any) -> subprocess.Popen[str]:
+        """Start manage.py from another directory."""
         (elsewhere := self.folder / "tmp").mkdir(exist_ok=True)
         variables = {"SHOP_DATABASE": json.dumps(self.database), "SHOP_REDRIVE": json.dumps(self.settings)}
-        done = subprocess.run(
+        return subprocess.Popen(
             [self.python, str(self.folder / "manage.py"), *arguments],
             cwd=elsewhere,
             env=environment(TMPDIR=str(elsewhere), **variables),
-            capture_output=True,
             text=True,
-            timeout=300,
-            check=False,
+            **options,
         )
-        assert done.returncode == status, done.stdout + done.stderr
-        assert not list(elsewhere.iterdir()), "temporary files were left behind"
-        return done.stdout + done.stderr
+
+    def manage(self, *arguments: str, status: int = 0) -> str:
+        """Run manage.py, and return its output."""
+        with self.start(*arguments, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+            try:
+                output = "".join(process.communicate(timeout=300))
+            finally:
+                process.kill()
+        assert process.returncode == status, output
+        assert not list((self.folder / "tmp").iterdir()), "temporary files were left behind"
+        return output
 
     def shell(self, code: str) -> str:
         return self.manage("shell", "-v0", "-c", code).strip()

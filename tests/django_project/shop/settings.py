@@ -4,6 +4,7 @@ from pathlib import Path
 
 from redrive import Policy
 
+DEBUG = "SHOP_DEBUG" in os.environ
 SECRET_KEY = "for tests only"
 ALLOWED_HOSTS = ["127.0.0.1"]
 ROOT_URLCONF = "shop.urls"
@@ -36,5 +37,7 @@ TASKS = {
     },
     "hurried": {"BACKEND": BACKEND, "OPTIONS": {"timeout": "1s"}},
     "isolated": {"BACKEND": BACKEND, "OPTIONS": {"isolate": True}},
+    "once": {"BACKEND": BACKEND, "OPTIONS": {"policy": Policy(max_attempts=1)}},
+    "holding": {"BACKEND": BACKEND, "OPTIONS": {"unknown": "hold"}},
     "immediate": {"BACKEND": "django.tasks.backends.immediate.ImmediateBackend"},
 }

@@ -17,7 +17,7 @@ from shop import background
 from shop.background import calls, create_group, echo, flaky, hang, unserializable, urgent
 from shop.tasks import groups
 
-from redrive import UNIQUE
+from redrive import UNIQUE, Policy
 from redrive.contrib.django import app
 from redrive.contrib.django.backend import RedriveBackend
 from redrive.contrib.django.backend.calls import DECLARED
@@ -101,6 +101,16 @@ class Run(TransactionTestCase):
         assert ["mailbox" in one.errors[0].traceback for one in failed[:2]] == [False, True]
         for result in failed[:3]:
             assert self.signals[result.id] == ["READY", *["RUNNING"] * result.attempts, "FAILED"]
+
+    def test_a_failure_is_final_unless_the_job_has_its_own_policy(self):
+        failed = flaky.enqueue(1)
+        payload = {"task": flaky.module_path, "args": [1]}
+        retried = app.enqueue("django.default", payload, key=UNIQUE, policy=Policy(max_attempts=2))
+        self.drain()
+        assert [(dead.delivery, dead.cause, dead.attempts, dead.ambiguous) for dead in self.box.dead()] == [
+            (failed.id, "attempts_exhausted", 1, True)
+        ]
+        assert flaky.get_result(retried.delivery_id).return_value[0] == 2
 
     def test_priority_and_deferral(self):
         app.worker_settings = replace(app.worker_settings, slots=1)

@@ -30,8 +30,8 @@ from redrive.ledger.records import DeadLetterView
 from redrive.ledger.tx import Tx
 
 _OPTIONS: Final = ("policy", "timeout", "unknown", "idempotent", "isolate", "store_error_message")
-_ONE_ATTEMPT: Final = Policy(max_attempts=1)
-"""Django does not retry tasks, so existing tasks may not be idempotent."""
+_DEFAULT_POLICY: Final = Policy(max_attempts=5, factor=1, cap="1s")
+"""Django does not retry tasks, so a reported failure is final. The attempts are for tasks whose worker was lost."""
 _registering: Final = threading.Lock()
 
 
@@ -46,13 +46,12 @@ class RedriveBackend(BaseTaskBackend):  # type: ignore[misc]
     def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
         super().__init__(alias, params)
         check_keys(f"TASKS[{alias!r}]['OPTIONS']", self.options, _OPTIONS)
-        options = {"policy": _ONE_ATTEMPT, **self.options}
-        if not isinstance(options["policy"], Policy):
+        if not isinstance(self.options.get("policy", _DEFAULT_POLICY), Policy):
             raise ImproperlyConfigured(f"TASKS[{alias!r}]['OPTIONS']['policy'] must be a redrive.Policy")
         self._handlers = {self._handler_for(queue) for queue in self.queues or ["default"]}
         for name in self._handlers:
             try:
-                _register(name, QueueHandler(type(self), alias, options))
+                _register(name, QueueHandler(type(self), alias, dict(self.options)))
             except RedriveError as exc:
                 raise ImproperlyConfigured(f"TASKS[{alias!r}] cannot register the handler {name!r}: {exc}") from exc
 
@@ -125,8 +124,12 @@ def _register(name: str, handler: QueueHandler) -> None:
             if existing.function == handler:
                 return
             app.remove_handler(name)  # a test has overridden TASKS
-        app.handler(name, store_result=True, **handler.options)(handler)
-        app.job_handlers[name].dump_result = plain
+        options: dict[str, Any] = {"policy": _DEFAULT_POLICY, **handler.options}
+        app.handler(name, store_result=True, **options)(handler)
+        job = app.job_handlers[name]
+        job.dump_result = plain
+        if "policy" not in handler.options:
+            job.no_retry_policy = job.policy.version
 
 
 @app.hooks.on_dead_letter

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import inspect
 import logging
 import math
@@ -22,7 +23,6 @@ from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Snooze
 from redrive.errors import LedgerError, PayloadInvalid, UnknownHandler
 from redrive.worker.context import Context
-from redrive.worker.django import drop_broken_connections
 from redrive.worker.error_details import InvalidArguments
 from redrive.worker.outcomes import instead_of_result
 
@@ -61,9 +61,10 @@ class QueueHandler:
         except NoOp:
             await sync_to_async(self._succeeded)(result, None, deadline)
             raise
-        except Exception:
-            drop_broken_connections()
-            raise
+        except asyncio.CancelledError as exc:
+            if (running := asyncio.current_task()) is not None and running.cancelling():
+                raise
+            return exc  # the task raised it, so report it like any other exception
         await sync_to_async(self._succeeded)(result, value, deadline)
         return value
 
@@ -77,6 +78,13 @@ class QueueHandler:
                 _log.warning("%s: postponed by %s: %s", context.delivery_id, _LOOKUP_INTERVAL, exc.message)
                 raise Snooze(_LOOKUP_INTERVAL) from None
             raise InvalidArguments(Category.PAYLOAD_INVALID, exc.message) from None
+        if history.attempts and history.attempts[-1].category == Category.WORKER_LOST:
+            _log.warning(
+                "%s: running task %s again (attempt %d) because its worker was lost; its side effects may be repeated",
+                context.delivery_id,
+                call.task,
+                context.attempt,
+            )
         return task_result(task, call, context.delivery_id, history)
 
     def _succeeded(self, result: TaskResult, value: object, deadline: float) -> None:
