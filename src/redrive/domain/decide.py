@@ -30,6 +30,7 @@ OWN_FAULT_DOUBLINGS: Final = 5
 _TOLD_TO_WAIT: Final = Flag.TOLD_TO_WAIT.value
 _RULED_OUT: Final = Flag.RULED_OUT.value
 _SNOOZED: Final = Flag.SNOOZED.value
+_FINAL: Final = Flag.FINAL.value
 
 
 class Entry(enum.Enum):
@@ -73,6 +74,7 @@ def decide(delivery: Standing, outcome: Outcome, policy: Policy, now: int, u: fl
     - An attempt that never started does not count, except for every 20th consecutive local fault.
     - A throttled attempt is recorded but does not count, unless the policy has ``count_throttled``.
     - A snoozed attempt never counts, and waits for the requested time without backoff or jitter.
+    - A failure with the flag ``FINAL`` is treated as the last attempt.
     - A pending cancellation overrides every outcome except success.
     """
     if delivery.disposition is not Disposition.LEASED:
@@ -132,7 +134,7 @@ def _charged(delivery: Standing, outcome: Outcome, policy: Policy, u: float) -> 
         cause = Cause.PERMANENT
     elif unknown and policy.on_unknown is OnUnknown.HOLD:
         cause = Cause.AMBIGUOUS
-    elif delivery.attempt >= delivery.max_attempts and not told_to_wait:
+    elif (delivery.attempt >= delivery.max_attempts or flags._value_ & _FINAL) and not told_to_wait:
         if ambiguous and policy.on_unknown is not OnUnknown.RETRY:
             cause = Cause.AMBIGUOUS
         elif outcome.category is Category.WORKER_LOST:

@@ -151,6 +151,8 @@ class Flag(enum.IntFlag):
     """The attempt was throttled or paused. It does not count, and the next attempt reuses its number."""
     SNOOZED = 128
     """The handler signalled ``Snooze``. Always combined with ``TOLD_TO_WAIT``."""
+    FINAL = 256
+    """The handler does not retry failures, so this one forfeits the remaining attempts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,6 +213,12 @@ def ruled_out(outcome: Outcome) -> Outcome:
         flags = Flag.NONE if outcome.category is Category.OWN_FAULT else Flag.TOLD_TO_WAIT
         outcome = replace(outcome, kind=OutcomeKind.RETRYABLE, flags=flags)
     return replace(outcome, flags=outcome.flags | Flag.RULED_OUT) if outcome.kind in _FAILURES else outcome
+
+
+def without_retry(outcome: Outcome) -> Outcome:
+    """Mark a failure so that it ends the delivery as if its attempts were exhausted. A snooze is not a failure."""
+    is_retried = outcome.kind in (OutcomeKind.RETRYABLE, OutcomeKind.UNKNOWN) and not outcome.flags & Flag.TOLD_TO_WAIT
+    return replace(outcome, flags=outcome.flags | Flag.FINAL) if is_retried else outcome
 
 
 def confirmed(there: object) -> Outcome | None:

@@ -16,7 +16,7 @@ from redrive.errors import RedriveError
 from redrive.ledger.lifecycle.dead_letter_feed import Committed, subscribed
 from redrive.process.threads import to_daemon_thread
 from redrive.producer.hooks import Hook
-from redrive.worker.django import fresh_connections
+from redrive.worker.django import fresh_async_connections, fresh_connections
 from redrive.worker.failures import Failures
 from redrive.worker.jobs import is_async
 from redrive.worker.middleware import name_of
@@ -140,7 +140,7 @@ async def _call(kind: str, hook: Hook, *args: object, timeout_s: float | None) -
     """Call a hook, in a thread unless it is async. Log and return its exception, if any."""
 
     def in_thread() -> object:
-        with fresh_connections():
+        with fresh_connections(thread_ends=True):
             try:
                 return hook(*args)
             except StopIteration as exc:  # a future cannot carry this exception
@@ -148,9 +148,10 @@ async def _call(kind: str, hook: Hook, *args: object, timeout_s: float | None) -
 
     try:
         async with asyncio.timeout(timeout_s) as limit:
-            value = hook(*args) if is_async(hook) else await to_daemon_thread(in_thread)
-            if inspect.isawaitable(value):
-                await value
+            with fresh_async_connections():
+                value = hook(*args) if is_async(hook) else await to_daemon_thread(in_thread)
+                if inspect.isawaitable(value):
+                    await value
     except (Exception, SystemExit, asyncio.CancelledError) as exc:
         if isinstance(exc, asyncio.CancelledError) and (task := asyncio.current_task()) and task.cancelling():
             raise

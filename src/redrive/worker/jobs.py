@@ -28,6 +28,7 @@ from redrive.domain.outcome import (
     Outcome,
     OutcomeKind,
     ruled_out,
+    without_retry,
 )
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.ports import Grant, LeaseGuard
@@ -37,7 +38,7 @@ from redrive.process.running_job import RUNNING_JOB
 from redrive.worker import children
 from redrive.worker.context import HANDLER, CloseIn, CloseInAsync, Context, JobControl
 from redrive.worker.context import LeaseLost as LeaseLost  # re-exported for compatibility with 0.3.0
-from redrive.worker.django import drop_broken_connections, fresh_connections
+from redrive.worker.django import fresh_async_connections, fresh_connections
 from redrive.worker.error_details import InvalidArguments, location_of, message_of, package_of
 from redrive.worker.outcomes import (
     RAISED,
@@ -125,6 +126,8 @@ class JobHandler:
         self.store_result = store_result
         self.dump_result: Callable[[Any], object] | None = None
         """Converts a return value to plain JSON types. Set for typed tasks."""
+        self.no_retry_policy: int | None = None
+        """The version of a policy whose attempts serve only to replace lost ones. Set for Django's tasks."""
         self._control = control
         self._store_error_message = store_error_message
         self._package = package_of(function)
@@ -162,13 +165,18 @@ class JobHandler:
         except Undecodable as exc:
             _log.error("%s: %s", to_text("dlv", lease.delivery_id), exc)
             return _UNDECODABLE
+        if is_final := lease.policy_version == self.no_retry_policy:
+            lease = lease._replace(max_attempts=lease.attempt)  # tell middleware that a failure will not be retried
         context = Context(lease, guard, self._close_in, self._close_in_async, self._control)
         HANDLER.set(self.name)
         RUNNING_JOB.set(weakref.ref(context))
         try:
-            if guard.on_unknown is not OnUnknown.CONFIRM:
-                return await call(context, payload, guard)
-            return await self._confirm_and_call(call, context, payload, guard)
+            with fresh_async_connections():
+                if guard.on_unknown is not OnUnknown.CONFIRM:
+                    outcome = await call(context, payload, guard)
+                else:
+                    outcome = await self._confirm_and_call(call, context, payload, guard)
+            return without_retry(outcome) if is_final and outcome is not None else outcome
         finally:
             RUNNING_JOB.set(None)
             if context._has_progress and self._control is not None:
@@ -306,8 +314,6 @@ class JobHandler:
         return RAISED
 
     async def _raised(self, context: Context, exc: BaseException, *, timed_out: bool = False) -> Outcome | None:
-        if self.is_async:
-            drop_broken_connections()
         if context._outcome is not None and await self._was_closed(context._lease):
             self._tell(logging.ERROR, context, "raised after its outcome was committed", exc)
             return context._outcome

@@ -82,6 +82,7 @@ def test_numbers_that_are_stored() -> None:
         "RULED_OUT": 32,
         "TOLD_TO_WAIT": 64,
         "SNOOZED": 128,
+        "FINAL": 256,
     }
 
 

@@ -37,7 +37,7 @@ def borne_out(
     for name, value in want.items():
         if getattr(letter, name) != value:
             yield Finding("dead_letter", f"{name} is {getattr(letter, name)!r}, but the history implies {value!r}")
-    spent = counted(attempts) == grant.max_attempts
+    spent = counted(attempts) == grant.max_attempts or any(a.flags & Flag.FINAL for a in attempts[-1:])
     permanent = bool(attempts) and attempts[-1].outcome == OutcomeKind.PERMANENT
     believable = {
         Cause.ATTEMPTS_EXHAUSTED: spent,
