@@ -245,7 +245,7 @@ def test_an_export_can_be_checked_without_redrive(
     app.limits.set(Gate(GateKind.ALL), rate="5/s", reason="größer\n=1+1")
     lines = [json.dumps(entry.as_dict()) for entry in app.audit.export()]
     page = (Path(__file__).parents[2] / "docs" / "audit.md").read_text("utf-8")
-    (code,) = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+    (code,) = re.findall(r"```python\n(.*?)```", page.partition("### Verify an export")[2], re.DOTALL)
     monkeypatch.chdir(tmp_path)
     Path("audit.jsonl").write_text("\n".join(lines), "utf-8")
     exec(code, {})
@@ -332,7 +332,7 @@ def edit(run: Run) -> None:
 
 
 def edit_the_role(run: Run) -> None:
-    run("UPDATE @audit SET role = 'admin' WHERE audit = 5")
+    run("UPDATE @audit SET role = 'viewer' WHERE audit = 5")
 
 
 def remove(run: Run) -> None:

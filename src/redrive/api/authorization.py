@@ -168,7 +168,7 @@ def _destination(value: Any, where: str, caller: Caller) -> Any:
 
 DestinationName = Annotated[
     str,
-    Kind({"type": "string", "pattern": "^(dst_[0-9A-Za-z]{26}|name:.+)$"}, _destination),
+    Kind({"type": "string"}, _destination),
     says("Destination ID, or `name:` followed by the destination's name."),
 ]
 
