@@ -122,7 +122,7 @@ def test_the_closer_says_what_it_keeps_and_when_it_has_caught_up() -> None:
         caught_up = asyncio.create_task(closer.caught_up())
         for _ in range(5):
             await asyncio.sleep(0)
-        assert [(kept.seq, kept.fence) for kept in closer.kept()] == [(7, 3)]
+        assert [kept.key for kept in closer.kept()] == [(7, 3, 0)]
         assert not caught_up.done()
         ledger.commit.set()
         async with asyncio.timeout(10):

@@ -256,19 +256,19 @@ def test_nothing_is_sent_under_a_lease_that_is_over(tmp_path: Path) -> None:
 def test_the_heart_extends_a_delivery_under_its_newest_fence_only() -> None:
     class Lease:
         def __init__(self, seq: int, fence: int) -> None:
-            self.seq, self.fence, self.valid_until, self.lost = seq, fence, 0.0, False
+            self.key, self.valid_until, self.lost = (seq, fence, 0), 0.0, False
 
     old, new, gone = Lease(1, 1), Lease(1, 2), Lease(2, 1)
-    asked: list[list[tuple[int, int]]] = []
+    asked: list[list[tuple[int, int, int]]] = []
 
-    def extend(leases: list[tuple[int, int]]) -> Extended:
+    def extend(leases: list[tuple[int, int, int]]) -> Extended:
         asked.append(sorted(leases))
         return Extended({2})
 
     held: list[Held] = [new, old, gone]
     before = time.monotonic()
     Heartbeat(extend, lambda: held, 30.0).beat()
-    assert asked == [[(1, 2), (2, 1)]]
+    assert asked == [[(1, 2, 0), (2, 1, 0)]]
     assert (old.lost, new.lost, gone.lost) == (True, False, True)
     assert new.valid_until >= before + 30.0
 

@@ -32,6 +32,7 @@ from redrive.domain.delivery import (
     NewDelivery,
     NewEvent,
     Published,
+    lease_key,
 )
 from redrive.domain.outcome import Outcome
 from redrive.domain.ports import Reaped, Wants, at_once
@@ -170,7 +171,7 @@ class Bench:
         return self.run(self.ledger.close_attempts(worker or self.worker, closings))
 
     def extend(self, *leases: Lease, lease_us: int = LEASE, worker: int | None = None) -> set[int]:
-        held = [(lease.seq, lease.fence) for lease in leases]
+        held = list(map(lease_key, leases))
         return self.run(self.ledger.extend(worker or self.worker, held, lease_us))
 
     def reap(self, limit: int = 100, u: Sequence[float] = (0.0,), lost_by: Callable[[int], int] = at_once) -> Reaped:

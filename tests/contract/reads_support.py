@@ -175,7 +175,7 @@ class Desk:
             if tx.dialect == "sqlite":
                 return reserve.reserve(tx, now, self.worker, numbers, Wants(limit), lease_us, Turns(), solo=solo).leases
             array = "{" + ",".join(map(str, numbers)) + "}"
-            params = (self.worker, array, limit, 0, 0, lease_us, 0, False, solo, *["{}"] * 9)
+            params = (self.worker, array, limit, 0, 0, lease_us, 0, False, solo, *["{}"] * 9, None)
             return [Lease._make(row[:23]) for row in tx.rows(sql("reserve"), params) if row[0] is not None]
 
         leases: list[Lease] = self.ledger.transact_sync(operation)

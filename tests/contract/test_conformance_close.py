@@ -76,7 +76,7 @@ def test_the_delay_is_added_to_ledger_time_at_the_close(bench: Bench) -> None:
     (lease,) = wrong.reserve()
     assert lease.started_at == START
     bench.advance(20 * SECOND)
-    wrong.close(lease._replace(started_at=START - HOUR, deadline_at=0, attempt=9), RETRYABLE)
+    wrong.close(lease._replace(deadline_at=0, attempt=9), RETRYABLE)
     assert bench.state(made.seq).available_at == START + 24 * SECOND
     (attempt,) = bench.attempts(made.seq)
     assert (attempt.number, attempt.ended_at) == (1, START + 20 * SECOND)

@@ -164,10 +164,9 @@ def test_a_fence_that_was_never_given_out_closes_nothing(bench: Bench, fence: in
     lease = bench.lease()
     state = bench.state(made.seq)
     forged = lease._replace(fence=fence)
-    assert bench.close(forged, DELIVERED, worker=bench.worker) is Closed.EVIDENCE
-    assert bench.close(forged, OWN_FAULT, worker=bench.worker) is Closed.EVIDENCE
-    assert bench.state(made.seq) == state
-    assert bench.attempts(made.seq) == []
+    assert bench.close(forged, DELIVERED, worker=bench.worker) is Closed.UNKNOWN_LEASE
+    assert bench.close(forged, OWN_FAULT, worker=bench.worker) is Closed.UNKNOWN_LEASE
+    assert bench.everything(made.seq) == (state, [], [], [])
 
 
 @pytest.mark.promise("late-on-dead")

@@ -34,7 +34,7 @@ from redrive.ledger.postgres.listen import Listener
 from redrive.ledger.postgres.tx import PsycopgTx
 from redrive.ledger.tx import Tx
 
-FUNCTIONS = ("accept_2", "publish_2", "reserve_2", "close_1", "extend_2", "look_1")
+FUNCTIONS = ("accept_2", "publish_2", "reserve_2", "close_2", "extend_3", "look_1")
 
 
 @pytest.mark.promise("enqueue-not-hidden")
@@ -194,7 +194,7 @@ def test_no_statement_of_ours_waits_for_ever_and_every_commit_is_durable(databas
     settings = {name: dict(one.split("=") for one in config) for name, config in rows}
     assert settings.keys() == set(FUNCTIONS)
     for name in FUNCTIONS[2:]:
-        most = "100ms" if name == "close_1" else "5s"
+        most = "100ms" if name == "close_2" else "5s"
         assert settings[name]["lock_timeout"] == most, f"{name}: a claim or a close stands behind nobody for long"
     assert all(one["enable_seqscan"] == "off" for one in settings.values())
 

@@ -184,7 +184,7 @@ def test_what_people_ask_about_limits_reads_by_indexes_what_is_bounded(ledger_fi
         ),
         (
             "success_attempts",
-            ["SCAN j VIRTUAL TABLE", r"SEARCH s USING INTEGER PRIMARY KEY \(rowid=\?\)"],
+            ["SCAN claim VIRTUAL TABLE", "SCAN j VIRTUAL TABLE", r"SEARCH s USING INTEGER PRIMARY KEY \(rowid=\?\)"],
         ),
         (
             "receiver_duplicate_add",

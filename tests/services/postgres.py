@@ -132,7 +132,7 @@ class PostgresServer:
         other = type(self)(home, home / "data", self.bin)
         try:
             copy: list[str | Path] = [self.bin / "pg_basebackup", "-d", self.url(), "-D", other.data]
-            code, text = run([*copy, "--write-recovery-conf", "--checkpoint=fast"])
+            code, text = run([*copy, "--write-recovery-conf", "--checkpoint=fast", "--no-sync"])
             if code != 0:
                 raise ServiceFailed(f"pg_basebackup failed:\n{text}")
             other._configure({"unix_socket_directories": str(home), "wal_receiver_status_interval": "1s"})
@@ -140,6 +140,28 @@ class PostgresServer:
             yield other
         finally:
             other.close()
+
+    def wait_for(self, primary: PostgresServer) -> None:
+        """Wait until this standby has replayed everything that ``primary`` has committed."""
+        position = primary.value("SELECT pg_current_wal_flush_lsn()::text")
+        replayed = "SELECT pg_last_wal_replay_lsn() >= %s::pg_lsn"
+        wait_until("the standby caught up", lambda: self.value(replayed, position), timeout_s=60)
+
+    def stop_following(self) -> None:
+        """Disconnect this standby from its primary, so that it misses all later commits."""
+        self.set("primary_conninfo", "")
+        wait_until("the standby disconnected", lambda: not self.value("SELECT count(*) FROM pg_stat_wal_receiver"))
+
+    def promote(self) -> None:
+        """Make this standby a primary."""
+        if not self.value("SELECT pg_promote()"):
+            raise ServiceFailed(f"the standby was not promoted:\n{self.log()[-4000:]}")
+
+    def value(self, query: str, *params: object) -> Any:
+        """Return the result of a query that selects one value."""
+        with self.connect() as connection:
+            ((value,),) = connection.execute(query, params or None)
+        return value
 
     def start_again(self) -> None:
         """Start the stopped server on its port, with its data; back when it accepts connections."""

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from itertools import repeat
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from redrive.domain.gates import Gate
@@ -111,6 +112,15 @@ class Lease(NamedTuple):
     event_id: bytes | None
     event_type: str | None
     occurred_at: int | None
+
+
+LeaseKey = tuple[int, int, int]
+lease_key: Final[Callable[[object], LeaseKey]] = attrgetter("seq", "fence", "started_at")
+"""Return the identity of a lease, or of the lease behind an outcome.
+
+After a failover or a restore, the ledger can issue the same ``seq`` and ``fence`` again, even for another delivery. The
+start time tells the two leases apart.
+"""
 
 
 def leases_of(rows: Iterable[Iterable[object]]) -> list[Lease]:
@@ -296,6 +306,8 @@ class Closed(enum.StrEnum):
     """The delivery no longer exists."""
     LATER = "later"
     """Not recorded, because another transaction has locked the delivery. Submit it again."""
+    UNKNOWN_LEASE = "unknown_lease"
+    """Not recorded, because the ledger has no record of the lease. A failover or a restore has lost the claim."""
 
 
 class DeadLetterState(enum.StrEnum):

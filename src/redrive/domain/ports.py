@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, Protocol
 
 from redrive.domain.breaker import BreakerRules
-from redrive.domain.delivery import Closed, Closing, Lease
+from redrive.domain.delivery import Closed, Closing, Lease, LeaseKey
 from redrive.domain.outcome import Outcome
 from redrive.domain.policy import OnUnknown, Policy
 from redrive.domain.worker_report import WorkerReport
@@ -18,6 +18,23 @@ LIVE_US: Final = 120_000_000
 
 class Withdrawn(Exception):
     """The worker returned the lease before execution started, so the attempt must not start."""
+
+
+class Unregistered(Exception):
+    """A failover or a restore has lost the worker's registration, and with it the worker's leases."""
+
+
+class WorkerId(int):
+    """A worker's number, with its unique name. After a failover, the ledger can give the number to another worker."""
+
+    name: str
+
+    @classmethod
+    def of(cls, number: int, name: str) -> WorkerId:
+        """Attach a worker's name to its number."""
+        worker = cls(number)
+        worker.name = name
+        return worker
 
 
 class LeaseGuard(Protocol):
@@ -162,7 +179,7 @@ class WorkLedger(Protocol):
         slots: int = 0,
         app_version: str | None = None,
     ) -> int:
-        """Register a worker and return its ID.
+        """Register a worker and return its :class:`WorkerId`. Registering a name again returns the same ID.
 
         ``grants`` describe the handlers to other processes. ``slots`` is the worker's concurrency, or 0 if
         unspecified. ``app_version`` is the application's version.
@@ -188,6 +205,9 @@ class WorkLedger(Protocol):
 
         Selection is fair across tenants and flows, and limits are applied in the same statement. ``solo`` selects only
         deliveries that need an isolated process. ``without`` excludes (handler, destination) pairs.
+
+        Raises:
+            Unregistered: The worker must register again. Nothing was claimed.
         """
         ...
 
@@ -206,10 +226,15 @@ class WorkLedger(Protocol):
         """Record outcomes and return one result for each, in order. Resubmit those with the result ``later``."""
         ...
 
-    async def extend(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> set[int]:
+    async def extend(
+        self, worker: int, leases: Sequence[tuple[int, int]] | Sequence[LeaseKey], lease_us: int
+    ) -> set[int]:
         """Renew a worker's leases, and return the sequence numbers of the deliveries that it no longer holds.
 
-        Each lease is a (delivery sequence number, fencing token) pair.
+        Each lease is a :func:`~redrive.domain.delivery.lease_key`. Without its third item, any start time matches.
+
+        Raises:
+            Unregistered: The worker must register again. It holds none of the leases.
         """
         ...
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, Protocol, TypeVar
 
-from redrive.domain.delivery import Enqueued, NewDelivery, NewEvent, Published
+from redrive.domain.delivery import Enqueued, LeaseKey, NewDelivery, NewEvent, Published
 from redrive.domain.ports import Extended, WorkLedger
 from redrive.ledger.tx import Operation, Tx
 
@@ -143,7 +143,9 @@ class Ledger(WorkLedger, Protocol):
         """Run ``query(tx)`` on one consistent snapshot, without blocking the event loop."""
         ...
 
-    def extend_sync(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> Extended:
+    def extend_sync(
+        self, worker: int, leases: Sequence[tuple[int, int]] | Sequence[LeaseKey], lease_us: int
+    ) -> Extended:
         """Extend a worker's leases. This is the blocking form of ``extend``, for the heartbeat thread."""
         ...
 

@@ -24,7 +24,7 @@ from redrive.worker.closer import Closer
 from redrive.worker.heartbeat import Heartbeat
 from redrive.worker.maintenance import Job, in_thread
 from redrive.worker.reaper import reap
-from redrive.worker.registration import registered
+from redrive.worker.registration import Registration
 from redrive.worker.tally import Tally
 
 if TYPE_CHECKING:
@@ -61,19 +61,21 @@ async def relay(app: Application, stop: asyncio.Event) -> None:
     check_schedules(app)
     broker = Broker(app.mechanism, app.environment)
     try:
-        await prepare_ledger(app, stop)
+        prepare = partial(prepare_ledger, app, stop)
+        await prepare()
         # Schedules belong to a worker row. This one has no routes or slots, so it never counts as capacity.
         grants = [job.grant for job in app.job_handlers.values()]
         name, version = f"wrk_{secrets.token_hex(8)}_relay", app.worker_settings.app_version
-        number = await registered(partial(app.ledger.register_worker, name, (), grants, 0, version), stop, app.random)
-        if number is not None:
+        register = partial(app.ledger.register_worker, name, (), grants, 0, version)
+        registration = Registration(register, stop, app.random, prepare)
+        if await registration.start():
             async with HookRunner(app).running(stop):
-                await _serve(app, RelayRole(app, broker), number, stop)
+                await _serve(app, RelayRole(app, broker), registration, stop)
     finally:
         await broker.close()
 
 
-async def _serve(app: Application, role: RelayRole, number: int, stop: asyncio.Event) -> None:
+async def _serve(app: Application, role: RelayRole, registration: Registration, stop: asyncio.Event) -> None:
     ledger, lease_s, loop = app.ledger, app.worker_settings.lease_s, asyncio.get_running_loop()
     refusals: list[LedgerVersion] = []
 
@@ -82,7 +84,7 @@ async def _serve(app: Application, role: RelayRole, number: int, stop: asyncio.E
         loop.call_soon_threadsafe(stop.set)
 
     heartbeat = Heartbeat(
-        lambda leases: ledger.extend_sync(number, leases, int(lease_s * 1e6)),
+        partial(registration.extend, ledger.extend_sync, int(lease_s * 1e6)),
         list,
         lease_s,
         lambda: ledger.peek_sync(lambda tx: check_running(tx, ledger.where)),
@@ -91,7 +93,7 @@ async def _serve(app: Application, role: RelayRole, number: int, stop: asyncio.E
         ledger_time=ledger.estimate,
     )
     heartbeat.start()
-    serving = asyncio.create_task(role.serve(_jobs(app, role, number, heartbeat), dedicated=True))
+    serving = asyncio.create_task(role.serve(_jobs(app, role, registration, heartbeat), dedicated=True))
     serving.add_done_callback(lambda _: stop.set())
     try:
         await stop.wait()
@@ -103,24 +105,24 @@ async def _serve(app: Application, role: RelayRole, number: int, stop: asyncio.E
         await to_daemon_thread(heartbeat.stop, 1.0)
         await role.hand_over()
         with contextlib.suppress(RedriveError, TimeoutError):
-            await asyncio.wait_for(ledger.retire_worker(number), 1.0)
+            await asyncio.wait_for(ledger.retire_worker(registration.number), 1.0)
     if refusals:
         raise refusals[0]
 
 
-def _jobs(app: Application, role: RelayRole, number: int, heartbeat: Heartbeat) -> list[Job]:
+def _jobs(app: Application, role: RelayRole, registration: Registration, heartbeat: Heartbeat) -> list[Job]:
     ledger, rules = app.ledger, app.worker_settings.breaker
-    closer, tally = Closer(ledger, number, lambda: None, app.random), Tally()
+    closer, tally = Closer(ledger, registration.number, lambda: None, app.random), Tally()
 
     async def reap_and_report() -> None:
         await reap(
             ledger, role.routes, closer, heartbeat.lost_by, app.random, reaped=lambda done: tally.counts.lost(done.lost)
         )
         if (report := tally.take()) is not None:
-            await ledger.report(number, report, rules)
+            await ledger.report(registration.number, report, rules)
 
     disabling = Disabling(ledger, app.destinations, app.tell, after_us=rules.disable_us, probe_us=rules.probe_us)
     jobs = [Job("reaping", app.worker_settings.reap_s, reap_and_report), *shared_jobs(app, disabling)]
     if app.known_schedules:
-        jobs.append(Job("scheduling", SCHEDULE_S, in_thread(scheduler_of(app, lambda: number).tick)))
+        jobs.append(Job("scheduling", SCHEDULE_S, in_thread(scheduler_of(app, lambda: registration.number).tick)))
     return jobs

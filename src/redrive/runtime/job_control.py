@@ -6,7 +6,7 @@ import logging
 from collections.abc import Mapping
 from functools import partial
 
-from redrive.domain.delivery import Disposition, Lease
+from redrive.domain.delivery import Lease
 from redrive.domain.identity import to_text
 from redrive.domain.results import EncodedResult, JobProgress, encode_result
 from redrive.ledger.statements import sql
@@ -47,13 +47,12 @@ class LedgerJobControl:
 
     def cancel_requested(self, lease: Lease) -> bool:
         """Query whether the delivery is cancelled, or will be unless its attempt succeeds."""
-        return self._app.ledger.peek_sync(partial(_cancel_requested, lease.seq))
+        return self._app.ledger.peek_sync(partial(_cancel_requested, lease))
 
     async def cancel_requested_async(self, lease: Lease) -> bool:
         """Run :meth:`cancel_requested` without blocking the event loop."""
-        return await self._app.ledger.read(partial(_cancel_requested, lease.seq))
+        return await self._app.ledger.read(partial(_cancel_requested, lease))
 
 
-def _cancel_requested(seq: int, tx: Tx) -> bool:
-    rows = tx.rows(sql("job_state"), (seq,))
-    return any(requested or disposition == Disposition.CANCELLED for disposition, _, _, requested in rows)
+def _cancel_requested(lease: Lease, tx: Tx) -> bool:
+    return any(cancelled for (cancelled,) in tx.rows(sql("job_cancelled"), (lease.seq, lease.delivery_id)))

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from redrive.domain.delivery import Closed, Lease
+from redrive.domain.delivery import Closed, Lease, lease_key
 from redrive.domain.outcome import Outcome
-from redrive.ledger.lifecycle.close import closing_in
+from redrive.ledger.lifecycle.close import closing_in, recorded_outcome
 from redrive.ledger.limits import gates
-from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
 
 if TYPE_CHECKING:
@@ -33,7 +32,7 @@ class Effects:
 
     async def was_closed(self, lease: Lease) -> bool:
         """Return whether the attempt's outcome was committed."""
-        return await self._ledger().read(lambda tx: bool(tx.rows(sql("attempt_find"), (lease.seq, lease.fence))))
+        return await self._ledger().read(lambda tx: recorded_outcome(tx, lease_key(lease)) is not None)
 
     def stopped(self, lease: Lease) -> bool:
         """Return whether the lease's handler, destination or tenant is paused or blocked. Queries the ledger."""

@@ -18,7 +18,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from redrive import logs
-from redrive.domain.delivery import Disposition, Lease
+from redrive.domain.delivery import Lease, lease_key
 from redrive.domain.outcome import OWN_FAULT
 from redrive.domain.ports import LeaseGuard
 from redrive.errors import LedgerError
@@ -179,7 +179,6 @@ class _WorkersLease(LeaseGuard):
 
     def _is_current(self, tx: Tx) -> bool:
         return any(
-            (disposition, fence) == (Disposition.LEASED, self._lease.fence)
-            and ledger_now(tx, self._app.ledger.estimate()) < leased_until
-            for disposition, fence, leased_until, _ in tx.rows(sql("job_state"), (self._lease.seq,))
+            ledger_now(tx, self._app.ledger.estimate()) < leased_until
+            for (leased_until,) in tx.rows(sql("lease_expiry"), lease_key(self._lease))
         )

@@ -228,8 +228,9 @@ async def _work(
         return None
     ledger = app.ledger
     loop = asyncio.get_running_loop()
-    if solo is None:
-        await prepare_ledger(app, stop or asyncio.Event())
+    prepare = partial(prepare_ledger, app, stop or asyncio.Event()) if solo is None else None
+    if prepare is not None:
+        await prepare()
     settings = app.worker_settings if solo is None else replace(app.worker_settings, slots=1, threads=None)
     catalog = Catalog(ledger, app.address_policy)
     tickets = TicketWorker(app, temporary=burst or until_idle) if solo is None and app.mechanism != DATABASE else None
@@ -273,6 +274,7 @@ async def _work(
             on_solo=on_solo if children is None else children.wanted,
             held_s=max((job.timeout_s or UNBOUNDED_S for job in app.job_handlers.values()), default=0.0),
             more=consumers.more,
+            prepare=prepare,
             account=lambda lease: (
                 catalog.account(lease.destination) if has_registered_destinations(lease.handler) else lease.destination
             ),

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from operator import attrgetter
 from typing import Final
 
-from redrive.domain.delivery import Closed, Closing
+from redrive.domain.delivery import Closed, Closing, LeaseKey, lease_key
 from redrive.domain.identity import to_text
 from redrive.domain.outcome import SUCCESS, OutcomeKind
 from redrive.domain.ports import WorkLedger
@@ -33,11 +33,10 @@ _attempts = logging.getLogger("redrive.worker.attempts")
 class Kept:
     """The lease of an outcome that is not durable yet. Implements ``heartbeat.Held``."""
 
-    __slots__ = ("fence", "lost", "seq", "valid_until")
+    __slots__ = ("key", "lost", "valid_until")
 
-    def __init__(self, seq: int, fence: int) -> None:
-        self.seq = seq
-        self.fence = fence
+    def __init__(self, key: LeaseKey) -> None:
+        self.key = key
         self.valid_until = 0.0
         self.lost = False
 
@@ -59,7 +58,8 @@ class Closer:
         on_recorded: Callable[[], None] = lambda: None,
     ) -> None:
         self._ledger = ledger
-        self._worker = worker
+        self.worker = worker
+        """The worker's number, which changes if it registers again."""
         self._on_rescheduled = on_rescheduled
         self._random = random
         self._on_recorded = on_recorded
@@ -104,7 +104,7 @@ class Closer:
 
     def kept(self) -> list[Kept]:
         """Return the leases of unrecorded outcomes, which must be extended so they are not reaped. Thread-safe."""
-        return [Kept(closing.seq, closing.fence) for closing in [*self._pending, *self._postponed]]
+        return [Kept(lease_key(closing)) for closing in [*self._pending, *self._postponed]]
 
     async def caught_up(self) -> None:
         """Wait until the outcomes queued so far are recorded or postponed, even through a ledger outage."""
@@ -188,8 +188,7 @@ class Closer:
         for c in told[:_MOST_LINES]:
             seen = c.outcome.category if c.outcome.status is None else f"{c.outcome.category}, {c.outcome.status}"
             run = f" of generation {c.generation}" if c.generation else ""
-            delivery = to_text("dlv", c.delivery_id) if c.delivery_id else f"delivery {c.seq}"
-            _attempts.info("%s: attempt %d%s ended %s: %s", delivery, c.attempt, run, c.outcome.kind, seen)
+            _attempts.info("%s: attempt %d%s ended %s: %s", _delivery_name(c), c.attempt, run, c.outcome.kind, seen)
         if len(told) > _MOST_LINES:
             _attempts.info("and %d more retries or unsuccessful attempts", len(told) - _MOST_LINES)
 
@@ -197,10 +196,7 @@ class Closer:
         """Record a batch and return the outcomes to retry later."""
         hit("execute.after")
         try:
-            results = await self._ledger.close_attempts(self._worker, batch)
-            if Closed.LATER not in results:
-                return []
-            return [c for c, closed in zip(batch, results, strict=True) if closed is Closed.LATER]
+            return await self._record(batch)
         except Exception as exc:
             if _affects_whole_ledger(exc):
                 raise
@@ -209,13 +205,31 @@ class Closer:
             later = []
             for closing in batch:
                 try:
-                    results = await self._ledger.close_attempts(self._worker, [closing])
-                    later += [closing] if results == [Closed.LATER] else []
+                    later += await self._record([closing])
                 except Exception as own:
                     if _affects_whole_ledger(own):
                         raise
                     _log.error("an outcome cannot be stored; its lease will expire and be reaped", exc_info=own)
             return later
+
+    async def _record(self, batch: list[Closing]) -> list[Closing]:
+        results = await self._ledger.close_attempts(self.worker, batch)
+        if results.count(Closed.APPLIED) == len(batch):
+            return []
+        for closing, closed in zip(batch, results, strict=True):
+            if closed in (Closed.UNKNOWN_LEASE, Closed.MISSING):
+                _log.warning(
+                    "%s: attempt %d ended %s, but the outcome is not recorded because the ledger has no such lease; "
+                    "the database may have failed over or been restored",
+                    _delivery_name(closing),
+                    closing.attempt,
+                    closing.outcome.kind,
+                )
+        return [closing for closing, closed in zip(batch, results, strict=True) if closed is Closed.LATER]
+
+
+def _delivery_name(closing: Closing) -> str:
+    return to_text("dlv", closing.delivery_id) if closing.delivery_id else f"delivery {closing.seq}"
 
 
 def _summary(ended: Counter[OutcomeKind]) -> str:

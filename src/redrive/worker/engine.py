@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from redrive.domain.delivery import Closing, Lease
 from redrive.domain.handlers import CLEANUP, cleanup_slots, runs_user_code
-from redrive.domain.ports import Claimed, Extended, Grant, Handler, Mechanism, Reaped, Wants, WorkLedger
+from redrive.domain.ports import Claimed, Grant, Handler, Mechanism, Reaped, Unregistered, Wants, WorkLedger
 from redrive.errors import LedgerVersion, RedriveError
 from redrive.process.threads import to_daemon_thread
 from redrive.worker.blocks import Account
@@ -24,7 +24,7 @@ from redrive.worker.lanes import Lanes
 from redrive.worker.loop_watchdog import UNBOUNDED_S, LoopWatchdog
 from redrive.worker.maintenance import Maintenance
 from redrive.worker.reaper import reap
-from redrive.worker.registration import registered, unless
+from redrive.worker.registration import Registration, SyncExtend, unless
 from redrive.worker.settings import WorkerSettings
 from redrive.worker.slots import Slots
 
@@ -64,6 +64,7 @@ class Worker:
         held_s: Seconds that a handler may block the event loop. Two lease durations later, leases are no longer
             extended.
         dormant: Returns whether the worker is only waiting on a broker, and so needs fewer heartbeats.
+        prepare: Called before the worker registers again. See :class:`Registration`.
     """
 
     def __init__(
@@ -75,7 +76,7 @@ class Worker:
         name: str,
         settings: WorkerSettings,
         random: Callable[[], float],
-        sync_extend: Callable[[int, list[tuple[int, int]], int], Extended],
+        sync_extend: SyncExtend,
         grants: Sequence[Grant] = (),
         sync_check: Callable[[], None] | None = None,
         solo: bool = False,
@@ -84,15 +85,14 @@ class Worker:
         held_s: float = UNBOUNDED_S,
         more: Callable[[], Awaitable[bool]] | None = None,
         dormant: Callable[[], bool] = lambda: False,
+        prepare: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         self._ledger = ledger
         self._mechanism = mechanism
-        self._name = name
         self._settings = settings
         self._random = random
         self._sync_extend = sync_extend
         self._sync_check = sync_check
-        self._grants = grants
         self._is_solo_child = solo
         self._solo_turns = SoloTurns(on_solo, settings.lease_s)
         self._held_s = held_s
@@ -122,7 +122,12 @@ class Worker:
         self.tally = self._slots.tally
         self._stopping = asyncio.Event()
         self._lease_us = int(settings.lease_s * 1e6)
-        self._worker = 0
+        self._registration = Registration(
+            lambda: ledger.register_worker(name, self._routes, grants, settings.slots, settings.app_version),
+            self._stopping,
+            random,
+            prepare,
+        )
         self._closer: Closer
         self._heartbeat: Heartbeat
         """Both are created after registration, before the first claim."""
@@ -138,7 +143,7 @@ class Worker:
     @property
     def number(self) -> int:
         """The worker's ID in the ledger, or 0 before registration. Newer workers have higher IDs."""
-        return self._worker
+        return self._registration.number
 
     def stop(self) -> None:
         """Stop claiming, so that :meth:`run` drains and returns. Call this in the event loop's thread."""
@@ -155,19 +160,10 @@ class Worker:
         Cancellation drains the worker and then raises ``CancelledError``. A second cancellation abandons the drain and
         lets the remaining leases expire. The call returns soon after the drain even if the ledger is unresponsive.
         """
-        settings = self._settings
-        worker = await registered(
-            lambda: self._ledger.register_worker(
-                self._name, self._routes, self._grants, settings.slots, settings.app_version
-            ),
-            self._stopping,
-            self._random,
-        )
-        if worker is None:
+        if not await self._registration.start():
             return
-        self._worker = worker
         # A backlog of outcomes pauses claiming, so recording them has the same effect as freeing a slot.
-        self._closer = Closer(self._ledger, self._worker, self._mechanism.hint, self._random, self._slots.freed.set)
+        self._closer = Closer(self._ledger, self.number, self._mechanism.hint, self._random, self._slots.freed.set)
         loop = asyncio.get_running_loop()
         self.burst = Burst(self._ledger, self._routes, linger_s)
 
@@ -176,7 +172,7 @@ class Worker:
                 loop.call_soon_threadsafe(self._refused, exc)
 
         self._heartbeat = Heartbeat(
-            lambda leases: self._sync_extend(self._worker, leases, self._lease_us),
+            partial(self._registration.extend, self._sync_extend, self._lease_us),
             # Order matters: a lease is added to the closer before it leaves its slot.
             lambda: [*self._slots.held(), *self._closer.kept()],
             self._settings.lease_s,
@@ -387,10 +383,14 @@ class Worker:
         wants = Wants(1) if solo else self._lanes.wants(wanted)
         # Hand leases to the heartbeat as soon as they are granted, because the event loop may be blocked.
         granted = partial(self._slots.grant, lease_clock() + self._settings.lease_s)
+        worker = self._closer.worker = self.number
         try:
             return await self._mechanism.receive(
-                self._worker, routes, wants, self._lease_us, solo=solo, without=without, granted=granted
+                worker, routes, wants, self._lease_us, solo=solo, without=without, granted=granted
             )
+        except Unregistered:
+            await self._registration.renew(worker)
+            return Claimed([], [], more=True)
         except Exception:
             self._slots.forget()
             raise
@@ -451,7 +451,7 @@ class Worker:
         self._slots.stuck.scan(self._slots.running.values(), lease_clock())
         done = self._slots.stuck.add_to(self.tally.take())
         if done is not None:
-            await self._ledger.report(self._worker, done, self._settings.breaker)
+            await self._ledger.report(self.number, done, self._settings.breaker)
 
     async def _drain(self, closing: asyncio.Task[None], end: float) -> None:
         """Wait for running attempts until ``end``. Requeue unstarted deliveries and let the remaining leases expire."""
@@ -466,7 +466,7 @@ class Worker:
             if asked.claim.cancelled():  # all tasks were cancelled, but the ledger may still have granted leases
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout_at(last):
-                        self._slots.give_back(await self._ledger.leftover(self._worker))
+                        self._slots.give_back(await self._ledger.leftover(self.number))
             elif asked.claim.done() and asked.claim.exception() is None:
                 self._slots.give_back(asked.claim.result().leases)
         while not self._slots.all_stuck_since(lease_clock() - self._settings.drain_s) and loop.time() < end:
@@ -501,5 +501,5 @@ class Worker:
             with contextlib.suppress(RedriveError, TimeoutError):
                 async with asyncio.timeout_at(last):
                     await self.report()
-                    await self._ledger.retire_worker(self._worker)
+                    await self._ledger.retire_worker(self.number)
                     self.retired = True

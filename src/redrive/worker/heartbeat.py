@@ -12,13 +12,16 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Sequence
+from operator import itemgetter
 from typing import Final, Protocol
 
+from redrive.domain.delivery import LeaseKey
 from redrive.domain.ports import Extended
 from redrive.errors import LedgerUnavailable, LedgerVersion
 from redrive.worker.failures import Failures
 
 _log = logging.getLogger("redrive.worker")
+_START_AND_FENCE: Final = itemgetter(2, 1)
 _BOOTTIME: Final[int | None] = getattr(time, "CLOCK_BOOTTIME", None)
 
 
@@ -39,8 +42,7 @@ MOST_S: Final = 30.0
 class Held(Protocol):
     """A lease that this worker holds."""
 
-    seq: int
-    fence: int
+    key: LeaseKey
     valid_until: float
     """The :func:`lease_clock` time until which the lease is guaranteed to be valid."""
     lost: bool
@@ -59,7 +61,7 @@ class Heartbeat:
 
     def __init__(
         self,
-        extend: Callable[[list[tuple[int, int]]], Extended],
+        extend: Callable[[list[LeaseKey]], Extended],
         held: Callable[[], Sequence[Held]],
         lease_s: float,
         check: Callable[[], None] | None = None,
@@ -185,13 +187,12 @@ class Heartbeat:
         """Extend every lease that is held now, and mark those that turn out to be lost."""
         before = lease_clock()
         held = self._held()
-        # A delivery that was reaped and claimed again may appear twice. Only the newest fencing token can be valid.
-        newest: dict[int, int] = {}
+        # A seq appears twice if it was claimed again after reaping or a failover. Only its latest lease can be valid.
+        newest = {key[0]: key for key in sorted((entry.key for entry in held), key=_START_AND_FENCE)}
+        lost, untouched = self._extend(list(newest.values()))
         for entry in held:
-            newest[entry.seq] = max(entry.fence, newest.get(entry.seq, 0))
-        lost, untouched = self._extend(list(newest.items()))
-        for entry in held:
-            if entry.seq in lost or entry.fence != newest[entry.seq]:
+            seq = entry.key[0]
+            if seq in lost or entry.key != newest[seq]:
                 entry.lost = True
-            elif entry.seq not in untouched:
+            elif seq not in untouched:
                 entry.valid_until = before + self._lease_s

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from redrive.domain.delivery import Lease
+from redrive.domain.delivery import Lease, LeaseKey, lease_key
 from redrive.domain.results import JobProgress
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Row
@@ -41,12 +41,12 @@ class ProgressWriter:
 
     def _reset(self) -> None:
         self._lock = threading.Lock()
-        self._pending: dict[tuple[int, int], Row] = {}
+        self._pending: dict[LeaseKey, Row] = {}
         self._thread: threading.Thread | None = None
 
     def report(self, lease: Lease, progress: JobProgress) -> None:
         """Queue an attempt's progress, replacing any earlier report that is not stored yet. Thread-safe."""
-        key = lease.seq, lease.fence
+        key = lease_key(lease)
         with self._lock:
             self._pending[key] = (*key, next(self._revisions), progress.done, progress.total, progress.message)
             if self._thread is None:
@@ -56,7 +56,7 @@ class ProgressWriter:
     async def flush(self, lease: Lease) -> None:
         """Store an attempt's last report. Call this before recording its outcome, which ends the lease."""
         with self._lock:
-            row = self._pending.pop((lease.seq, lease.fence), None)
+            row = self._pending.pop(lease_key(lease), None)
         if row is not None:
             with _best_effort():
                 async with asyncio.timeout(_FLUSH_S):
@@ -73,7 +73,7 @@ class ProgressWriter:
             with _best_effort():
                 self._write(batch)
 
-    def _write(self, batch: dict[tuple[int, int], Row]) -> None:
+    def _write(self, batch: dict[LeaseKey, Row]) -> None:
         self._ledger().transact_sync(lambda tx, now: tx.many(sql("progress_set"), sorted(batch.values())))
         with self._lock:  # reports stay pending until stored, so that flush() cannot miss one
             self._pending = {key: row for key, row in self._pending.items() if row is not batch.get(key)}

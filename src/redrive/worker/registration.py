@@ -1,16 +1,20 @@
-"""Worker registration, with retries that a shutdown can interrupt."""
+"""Worker registration, with retries that a shutdown can interrupt, and again after a failover has lost it."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from redrive.errors import LedgerBusy, LedgerUnavailable
+from redrive.domain.delivery import LeaseKey
+from redrive.domain.ports import Extended, Unregistered
+from redrive.errors import LedgerBusy, LedgerError, LedgerUnavailable
 from redrive.worker.failures import backoff
 
 T = TypeVar("T")
+SyncExtend = Callable[[int, list[LeaseKey], int], Extended]
 _log = logging.getLogger("redrive.worker")
 
 
@@ -41,3 +45,68 @@ async def registered(
             _log.warning("worker registration failed (%d in a row), retrying: %s", failures, exc)
             await unless(stopping, asyncio.sleep(backoff(failures, random())))
     return None
+
+
+class Registration:
+    """A worker's number in the ledger. If a failover or a restore loses the number, the worker registers again.
+
+    Args:
+        register: Registers the worker and returns its number.
+        stopping: Interrupts the retries.
+        random: Returns a float in [0, 1) for jitter.
+        prepare: Repeats the writes that preceded the first registration, which may have been lost with it.
+    """
+
+    def __init__(
+        self,
+        register: Callable[[], Awaitable[int]],
+        stopping: asyncio.Event,
+        random: Callable[[], float],
+        prepare: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
+        self._register = register
+        self._stopping = stopping
+        self._random = random
+        self._prepare = prepare
+        self._loop: asyncio.AbstractEventLoop
+        self._renewal: asyncio.Task[None] | None = None
+        self.number = 0
+        """The worker's number, or 0 before :meth:`start`."""
+
+    async def start(self) -> bool:
+        """Register for the first time. Return False if the worker was stopped first."""
+        self._loop = asyncio.get_running_loop()
+        self.number = await registered(self._register, self._stopping, self._random) or 0
+        return self.number > 0
+
+    async def renew(self, lost: int) -> None:
+        """Replace the number ``lost``, unless that has been done. Raise :class:`LedgerError` on failure."""
+        self._start_renewal(lost)
+        if self._renewal is not None:
+            await asyncio.shield(self._renewal)
+        if self.number is lost:
+            raise LedgerError("the worker is not registered")
+
+    def extend(self, sync_extend: SyncExtend, lease_us: int, leases: list[LeaseKey]) -> Extended:
+        """Send a heartbeat from another thread. If the registration is lost, so are all leases."""
+        number = self.number
+        try:
+            return sync_extend(number, leases, lease_us)
+        except Unregistered:
+            with contextlib.suppress(RuntimeError):  # the loop has closed
+                self._loop.call_soon_threadsafe(self._start_renewal, number)
+            return Extended({seq for seq, _, _ in leases})
+
+    def _start_renewal(self, lost: int) -> None:
+        # Compare objects, because the ledger may have issued the same number again.
+        if self.number is lost and not self._stopping.is_set() and (self._renewal is None or self._renewal.done()):
+            self._renewal = asyncio.create_task(self._register_again())
+
+    async def _register_again(self) -> None:
+        _log.warning("registering again because the ledger has lost this worker, as after a failover or a restore")
+        try:
+            if self._prepare is not None:
+                await self._prepare()
+            self.number = await registered(self._register, self._stopping, self._random) or self.number
+        except Exception as exc:  # the next claim or heartbeat retries
+            _log.error("worker registration failed: %s", exc)

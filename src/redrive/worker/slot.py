@@ -6,7 +6,7 @@ import asyncio
 import threading
 from collections.abc import Awaitable
 
-from redrive.domain.delivery import Lease
+from redrive.domain.delivery import Lease, lease_key
 from redrive.domain.policy import OnUnknown
 from redrive.domain.ports import LeaseGuard, Withdrawn
 from redrive.worker.heartbeat import lease_clock
@@ -19,12 +19,11 @@ class Running(LeaseGuard):
         "_lock",
         "_withdrawn",
         "dropped",
-        "fence",
+        "key",
         "lease",
         "lost",
         "occupied",
         "on_unknown",
-        "seq",
         "started",
         "task",
         "valid_until",
@@ -32,8 +31,7 @@ class Running(LeaseGuard):
 
     def __init__(self, lease: Lease, valid_until: float, lock: threading.Lock | None = None) -> None:
         self.lease = lease
-        self.seq = lease.seq
-        self.fence = lease.fence
+        self.key = lease_key(lease)
         self.valid_until = valid_until
         self.lost = False
         self.on_unknown: OnUnknown | None = None

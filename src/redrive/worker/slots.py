@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import Final
 
 from redrive import logs, tracing
-from redrive.domain.delivery import Closing, Lease
+from redrive.domain.delivery import Closing, Lease, LeaseKey, lease_key
 from redrive.domain.handlers import runs_user_code
 from redrive.domain.outcome import (
     INTERRUPTED,
@@ -70,9 +70,9 @@ class Slots:
         self._renewal: asyncio.Task[None] | None = None
         self._random = random
         self._blocks = Blocks(account)
-        self._granted: dict[tuple[int, int], Running] = {}
+        self._granted: dict[LeaseKey, Running] = {}
         """Leases that have been granted but not yet started by the event loop."""
-        self.running: dict[tuple[int, int], Running] = {}
+        self.running: dict[LeaseKey, Running] = {}
         self.stuck = StuckAttempts(handlers, count)
         self.freed = asyncio.Event()
         self._empty = asyncio.Event()
@@ -127,7 +127,8 @@ class Slots:
         """Track newly claimed leases, valid until ``valid_until`` on ``heartbeat.lease_clock``. Thread-safe."""
         lock = threading.Lock()
         for lease in leases:
-            self._granted[lease.seq, lease.fence] = Running(lease, valid_until, lock)
+            entry = Running(lease, valid_until, lock)
+            self._granted[entry.key] = entry
 
     def forget(self) -> None:
         """Discard the unstarted leases of a failed claim."""
@@ -143,7 +144,7 @@ class Slots:
         started: list[Running] = []
         try:
             for lease in leases:
-                key = lease.seq, lease.fence
+                key = lease_key(lease)
                 entry = self._granted[key]
                 if key in self.running:
                     pass  # returned again by a claim that recovered leases after a lost response
@@ -160,7 +161,7 @@ class Slots:
     def give_back(self, leases: Sequence[Lease]) -> None:
         """Requeue granted leases that will not be started, without counting an attempt."""
         for lease in leases:
-            key = lease.seq, lease.fence
+            key = lease_key(lease)
             entry = self._granted.get(key)
             if entry is not None:
                 if key not in self.running:
@@ -192,7 +193,7 @@ class Slots:
 
     def _release(self, entry: Running) -> None:
         entry.task = None
-        self.running.pop((entry.seq, entry.fence), None)
+        self.running.pop(entry.key, None)
         self.stuck.entries.pop(entry, None)
         self.freed.set()
         self._ended(entry.lease)

@@ -209,7 +209,7 @@ def test_a_partition_longer_than_the_lease(server: PostgresServer, make_rig: Mak
 def test_replies_are_lost_at_every_statement(server: PostgresServer, make_rig: MakeRig) -> None:
     """With leases that nothing outlasts: what was reserved is found again, not left to expire."""
     rig = make(make_rig, lease=60.0)
-    hot = ("reserve_2", "close_1", "accept_2", "publish_2", "COMMIT")
+    hot = ("reserve_2", "close_2", "accept_2", "publish_2", "COMMIT")
     with Proxy.start(server.url()) as proxy:
         way = proxy.url_of(rig.server)
         workers = serving(rig, ledger=way)

@@ -181,8 +181,8 @@ def test_a_claim_that_the_server_is_still_at_is_waited_for(cut: Cut) -> None:
 
 @pytest.mark.promise("postgres-ambiguous-commit")
 @both
-@pytest.mark.parametrize(("outcome", "statement"), [(DELIVERED, "close_1"), (RETRYABLE, "COMMIT")])
-@pytest.mark.full_except("outcome0-close_1-before")
+@pytest.mark.parametrize(("outcome", "statement"), [(DELIVERED, "close_2"), (RETRYABLE, "COMMIT")])
+@pytest.mark.full_except("outcome0-close_2-before")
 def test_closing(cut: Cut, when: When, outcome: Outcome, statement: str) -> None:
     """The repeat is told that it was done, and there is one attempt row."""
     worker = cut.register()
@@ -203,7 +203,7 @@ def test_closing(cut: Cut, when: When, outcome: Outcome, statement: str) -> None
 def test_extending(cut: Cut, when: When) -> None:
     worker = cut.register()
     leases = cut.reserve(worker)
-    fault = cut.at(when, "extend_2")
+    fault = cut.at(when, "extend_3")
     held = [(lease.seq, lease.fence) for lease in leases]
     assert cut.ledger.extend_sync(worker, held, 4 * LEASE_US).lost == set()
     assert fault.done

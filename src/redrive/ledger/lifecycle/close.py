@@ -12,7 +12,18 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from redrive.domain.decide import Decision, Entry, decide
-from redrive.domain.delivery import Cause, Closed, Closing, Disposition, Hold, Lane, Lease, Standing
+from redrive.domain.delivery import (
+    Cause,
+    Closed,
+    Closing,
+    Disposition,
+    Hold,
+    Lane,
+    Lease,
+    LeaseKey,
+    Standing,
+    lease_key,
+)
 from redrive.domain.gates import UNSAID_US, blocked_until, blocks
 from redrive.domain.metrics import Counted
 from redrive.domain.outcome import UNCHARGED, WORKER_LOST, Category, Flag, Outcome, OutcomeKind
@@ -139,7 +150,7 @@ def _replay_to_withdraw_to(tx: Tx, seq: int, row: StateRow, decision: Decision) 
 
 def current(c: Closing, row: StateRow) -> bool:
     """Return whether the outcome belongs to the delivery's current lease."""
-    return c.fence == row.fence and row.disposition == Disposition.LEASED
+    return c.fence == row.fence and c.started_at == row.started_at and row.disposition == Disposition.LEASED
 
 
 def close_held(tx: Tx, now: int, c: Closing) -> Closed:
@@ -327,13 +338,25 @@ def note(
     tx.post(sql("transition_insert"), (seq, now, kind, generation, fence, category, actor, reason))
 
 
+def recorded_outcome(tx: Tx, lease: LeaseKey) -> str | None:
+    """Return the kind of outcome recorded for a lease's attempt, or None if there is none."""
+    seq, fence, started_at = lease
+    return next((kind for kind, start in tx.rows(sql("attempt_find"), (seq, fence)) if start == started_at), None)
+
+
+def _was_deferred(tx: Tx, c: Closing, row: StateRow) -> bool:
+    """Return whether an outcome repeats a deferral or interruption, which ends a lease without an attempt row."""
+    has_ended = 0 < c.fence < row.fence or (c.fence == row.fence > 0 and row.disposition != Disposition.LEASED)
+    return c.outcome.kind in UNCHARGED and has_ended and not tx.rows(sql("attempt_find"), (c.seq, c.fence))
+
+
 def _late(tx: Tx, now: int, c: Closing, row: StateRow) -> Closed:
     """Handle an outcome whose lease has already ended or whose fencing token is stale."""
-    recorded = tx.rows(sql("attempt_find"), (c.seq, c.fence))
-    if recorded and recorded[0][0] == c.outcome.kind:
+    recorded = recorded_outcome(tx, lease_key(c))
+    if recorded is None:
+        return Closed.ALREADY if _was_deferred(tx, c, row) else Closed.UNKNOWN_LEASE
+    if recorded == c.outcome.kind:
         return Closed.ALREADY
-    if not recorded and 0 < c.fence <= row.fence and c.outcome.kind in UNCHARGED:
-        return Closed.ALREADY  # a lease that left no attempt row was already deferred or interrupted
     current = c.fence == row.fence and row.disposition != Disposition.LEASED
     policy = policy_of(tx, row.policy_version)
     decision = decide(_standing(row), c.outcome, policy, now, c.u) if current else None

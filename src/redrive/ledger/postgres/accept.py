@@ -74,12 +74,11 @@ def refused(results: Sequence[Enqueued | Published]) -> bool:
 def take_in(tx: Tx, environment: str, order: Order[R], mode: int = 0) -> R:
     """Write one request in an open transaction, using one statement unless it merges jobs.
 
-    Its policies must already be stored. Inserting them in the application's transaction would block other producers,
-    and that transaction's snapshot may be too old to see policies that they have stored.
+    Store its policies first. Otherwise this inserts them, which blocks other producers until the transaction ends.
     """
     if isinstance(order, MergingAccept):
         return cast("R", accept_merging(tx, order, lambda part: take_in(tx, environment, part, mode)))
-    return take_all(tx, environment, [order], mode, {})[0]
+    return take_all(tx, environment, [order], mode, policies_of(order))[0]
 
 
 def again(since: float) -> int:

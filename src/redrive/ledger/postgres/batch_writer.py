@@ -64,7 +64,7 @@ class OrderWriter:
         """Do nothing. The connections belong to the ledger's pool."""
 
     def stored(self, policies: Iterable[int]) -> bool:
-        """Return whether these policy versions are known to be stored."""
+        """Return whether these policy versions have been stored. A failover may have lost them since."""
         return self._stored.issuperset(policies)
 
     def store_policies(self, policies: dict[int, str]) -> None:
@@ -129,7 +129,6 @@ class OrderWriter:
         policies: dict[int, str] = {}
         for order in orders:
             policies.update(accept.policies_of(order))
-        missing = {version: spec for version, spec in policies.items() if version not in self._stored}
         began = time.monotonic()
         failures = 0
         while True:
@@ -140,7 +139,7 @@ class OrderWriter:
                     since = min(pending.since for pending in group)
                     now = mode | (accept.again(time.monotonic() - since) if maybe else 0)
                     results = self._transactions.statement(
-                        conn, "enqueue", partial(self._take_all, orders, now, missing)
+                        conn, "enqueue", partial(self._take_all, orders, now, policies)
                     )
                 break
             except LedgerError as exc:
@@ -152,7 +151,7 @@ class OrderWriter:
                 failures += 1
                 time.sleep(backoff(failures))
         with self._lock:
-            if missing:  # a rejected call stores nothing, not even its policies
+            if not self.stored(policies):  # a rejected call stores nothing, not even its policies
                 taken = [order for order, result in zip(orders, results, strict=True) if not accept.refused(result)]
                 self._stored.update(*map(accept.policies_of, taken))
             for pending in group:

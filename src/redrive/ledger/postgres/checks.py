@@ -61,6 +61,8 @@ def look(url: PostgresUrl, environment: str) -> Iterator[Finding]:
         yield checks.ok("server", f"PostgreSQL {server.version}, {server.encoding}, user {server.user}")
         if server.standby:
             yield checks.failed("standby", "this server is a read-only standby", "point the ledger URL at the primary")
+        elif standbys := _rows(conn, url, "check_standbys"):
+            yield _replication(standbys)
         yield from _settings(dict(_rows(conn, url, "check_settings")))
         yield _clock(conn, url)
         yield _pooler(conn, url)
@@ -75,6 +77,21 @@ def _settings(found: Mapping[str, str]) -> Iterator[Finding]:
             yield checks.ok(name, value)
         else:
             yield (checks.failed if vital else checks.warning)(name, value, advice)
+
+
+def _replication(standbys: list[tuple[Any, ...]]) -> Finding:
+    modes = {True: "synchronous", False: "asynchronous", None: "unknown mode"}
+    value = "standbys: " + ", ".join(f"{name or 'unnamed'} ({modes[waits]})" for name, waits in standbys)
+    if any(waits is False for _, waits in standbys):
+        advice = (
+            "promoting an asynchronous standby loses recently accepted work and repeats recently finished work; "
+            "to prevent that, set synchronous_standby_names and synchronous_commit = on, and promote only a "
+            "synchronous standby"
+        )
+        return checks.warning("replication", value, advice)
+    if any(waits is None for _, waits in standbys):
+        return checks.warning("replication", value, "to see the modes, run this check as a member of pg_monitor")
+    return checks.ok("replication", value)
 
 
 def _clock(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:
@@ -151,7 +168,19 @@ def _ledger(conn: psycopg.Connection[Any], url: PostgresUrl, environment: str, u
     migrate.check_environment(conn, url, environment)
     yield checks.ok("environment", environment)
     if not missing and not lacks:
+        yield _sequences(_rows(conn, url, "check_sequences"))
         yield _claim(conn, url)
+
+
+def _sequences(sequences: list[tuple[Any, ...]]) -> Finding:
+    fixes = {name: statement for name, is_behind, statement in sequences if is_behind}
+    if not fixes:
+        return checks.ok("sequences", "none is behind its table")
+    return checks.failed(
+        "sequences",
+        f"behind their tables, as after a move by logical replication: {', '.join(fixes)}",
+        f"as the schema's owner, run: {' '.join(fixes.values())}",
+    )
 
 
 def _claim(conn: psycopg.Connection[Any], url: PostgresUrl) -> Finding:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final
 
-from redrive.domain.delivery import AFTER_SUCCESS, Closed, Closing
+from redrive.domain.delivery import AFTER_SUCCESS, Closed, Closing, LeaseKey, lease_key
 from redrive.domain.outcome import SUCCESS, Flag, OutcomeKind
 from redrive.ledger.lifecycle.close import StateRow, close_one, lock_blocked_gates, store_results
 from redrive.ledger.lifecycle.failure_batches import Failure, Verdict
@@ -38,8 +38,8 @@ def successes(closings: Sequence[Closing]) -> dict[Group, list[Closing]]:
     return groups
 
 
-def close_group(tx: PostgresTx, worker: int, group: Group, closings: Sequence[Closing]) -> set[tuple[int, int]]:
-    """Record one group of successes whose leases are still valid. Return the ``(seq, fence)`` pairs recorded."""
+def close_group(tx: PostgresTx, worker: int, group: Group, closings: Sequence[Closing]) -> set[LeaseKey]:
+    """Record one group of successes whose leases are still valid. Return the keys of the leases recorded."""
     kind, category, status, flags = group
     columns = list(zip(*map(_SUCCESS_COLUMNS, closings), strict=True))
     ((done,),) = tx.rows(
@@ -48,10 +48,10 @@ def close_group(tx: PostgresTx, worker: int, group: Group, closings: Sequence[Cl
     )
     if len(done) == len(closings):
         store_results(tx, closings)
-        return set(zip(columns[0], columns[1], strict=True))
+        return set(zip(columns[0], columns[1], columns[4], strict=True))
     closed = set(done)
     store_results(tx, (c for c in closings if c.seq in closed))
-    return {(c.seq, c.fence) for c in closings if c.seq in closed}
+    return {lease_key(c) for c in closings if c.seq in closed}
 
 
 def close_failures(

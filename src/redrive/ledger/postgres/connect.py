@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -75,6 +76,11 @@ _RESERVED: Final = frozenset(_WORDS.split())
 _open: WeakSet[psycopg.Connection[Any]] = WeakSet()
 """All connections that redrive has open in this process."""
 _log = logging.getLogger("redrive.ledger")
+_NUMBERED_KEY: Final = re.compile(
+    r"\b((delivery|delivery_state|event|dead_letter|gate_event|operator_token|pause|redrive|repeat|transition|worker)"
+    r"_pkey|gate_gate_key)\b"
+)
+"""The unique constraints on columns that a sequence fills."""
 _SWITCH: Final = {"on": True, "true": True, "1": True, "off": False, "false": False, "0": False}
 
 
@@ -152,6 +158,9 @@ class PostgresUrl:
             "keepalives_count": "3",
             "tcp_user_timeout": str(DEAD_PEER_MS),
         }
+        has_several_hosts = "," in (dict(rest).get("host") or hosts or os.environ.get("PGHOST", ""))
+        if has_several_hosts and "PGTARGETSESSIONATTRS" not in os.environ:
+            defaults["target_session_attrs"] = "read-write"  # otherwise libpq accepts a standby
         rest += [(name, value) for name, value in defaults.items() if name not in given]
         conninfo = f"postgresql://{authority}/{quote(database, safe='')}?{urlencode(rest, quote_via=quote)}"
         shown = "&".join(pair for pair in parts.query.split("&") if pair.partition("=")[0].lower() in _SHOWN)
@@ -356,7 +365,7 @@ _CONNECT_ERRORS: Final = (
 
 
 def translate(exc: BaseException, where: str) -> RedriveError | None:
-    """Map a driver error to a redrive error. Return None for integrity errors and unrelated exceptions."""
+    """Map a driver error to a redrive error. Return None for most integrity errors and unrelated exceptions."""
     if isinstance(exc, RedriveError):
         return None
     state = state_of(exc)
@@ -379,6 +388,12 @@ def translate(exc: BaseException, where: str) -> RedriveError | None:
     for prefix, kind, text, hint in _BY_STATE:
         if state.startswith(prefix):
             return kind(f"ledger {where} {text}: {_message(exc)}", hint=hint)
+    if state == "23505" and _NUMBERED_KEY.search(_message(exc)):
+        return LedgerCorrupt(
+            f"ledger {where} has a sequence that is behind its table, as after a move by logical replication: "
+            f"{_message(exc)}",
+            hint="nothing was written; to print the statement that fixes it, run: redrive check",
+        )
     if state[:2] == "23":
         return None
     return LedgerError(f"ledger {where}: {_message(exc)} ({state})")

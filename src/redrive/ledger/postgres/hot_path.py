@@ -9,8 +9,8 @@ from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from redrive.domain import identity
-from redrive.domain.delivery import Closed, Closing, Lease, leases_of
-from redrive.domain.ports import Claimed, Extended, Granted, Wants, unheard
+from redrive.domain.delivery import Closed, Closing, Lease, LeaseKey, lease_key, leases_of
+from redrive.domain.ports import Claimed, Extended, Granted, Unregistered, Wants, unheard
 from redrive.errors import LedgerUnavailable
 from redrive.ledger.lifecycle import failure_batches
 from redrive.ledger.lifecycle.cancelled_claims import Leftovers
@@ -23,6 +23,7 @@ from redrive.ledger.postgres.statements import array
 from redrive.ledger.postgres.transact import Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
+from redrive.ledger.tables import workers
 from redrive.process.threads import to_daemon_thread
 
 if TYPE_CHECKING:
@@ -53,8 +54,8 @@ class HotPath:
         """Keeps a connection while leases are held, so that heartbeats do not compete for one."""
         self._pooled_beats = Dedicated(url, "beat", transactions.connections)
         """Used without leases, or if the server has no connection for ``_beats``."""
-        self._seen: dict[int, int] = {}
-        """The latest ``started_at`` that each of this process's workers was given."""
+        self._seen: dict[str | int, int] = {}
+        """The latest ``started_at`` that each of this process's workers was given, by name if it has one."""
         self._unsure: set[int] = set()
         """Workers whose last claim got no response but may have committed."""
         self._claimers: dict[int, int] = {}
@@ -88,22 +89,25 @@ class HotPath:
         order = turns.rota.order(routes, wants)
         numbers = [identity.route_of(*route) for route in order]
         query, left_out = ("reserve_without", (json.dumps(without),)) if without else ("reserve", ())
+        name = workers.name_of(worker)
 
         def claim(conn: psycopg.Connection[Any], again: bool) -> Claimed:
             unsure = again or worker in self._unsure
-            since = self._seen.get(worker, 0)
+            since = self._seen.get(name or worker, 0)
             if unsure:
                 self._await_lost_claim(conn, worker)
             self._unsure.add(worker)
             self._claimers[worker] = conn.pgconn.backend_pid
             params = (worker, array(numbers), *wants, lease_us, since, unsure, solo, *turns.params(numbers, sum(wants)))
-            rows = self._statement(conn, "reserve", lambda tx: tx.rows(sql(query), (*params, *left_out)))
+            rows = self._statement(conn, "reserve", lambda tx: tx.rows(sql(query), (*params, name, *left_out)))
             self._unsure.discard(worker)
+            if not rows:
+                raise Unregistered
             # Leases recovered after a lost response have no trailing info row.
-            info = read(rows.pop()[-1]) if rows and rows[-1][0] is None else None
+            info = read(rows.pop()[-1]) if rows[-1][0] is None else None
             if rows:
                 # The last row may not be the newest: a lease subject to a limit starts once that limit is locked.
-                self._seen[worker] = newest = max(since, *map(_STARTED_AT, rows))
+                self._seen[name or worker] = newest = max(since, *map(_STARTED_AT, rows))
                 self._observe(newest)
             leases = leases_of(map(_LEASE_COLUMNS, rows))
             granted(leases)
@@ -144,7 +148,7 @@ class HotPath:
 
     async def close_attempts(self, worker: int, closings: Sequence[Closing]) -> list[Closed]:
         def work(conn: psycopg.Connection[Any], again: bool) -> list[Closed]:
-            done: set[tuple[int, int]] = set()
+            done: set[LeaseKey] = set()
             for group, members in closing.successes(closings).items():
                 done |= self._close_group(conn, worker, group, members)
             if len(done) < len(closings):
@@ -153,10 +157,10 @@ class HotPath:
             if len(done) == len(closings):
                 return [Closed.APPLIED] * len(closings)
             results = []
-            for c in closings:
+            for key in map(lease_key, closings):
                 # A second outcome for the same lease uses the slow path.
-                results.append(Closed.APPLIED if (c.seq, c.fence) in done else Closed.LATER)
-                done.discard((c.seq, c.fence))
+                results.append(Closed.APPLIED if key in done else Closed.LATER)
+                done.discard(key)
             for number in range(LOOKS):
                 left = [index for index, closed in enumerate(results) if closed is Closed.LATER]
                 if not left:
@@ -172,7 +176,7 @@ class HotPath:
 
     def _close_group(
         self, conn: psycopg.Connection[Any], worker: int, group: closing.Group, members: Sequence[Closing]
-    ) -> set[tuple[int, int]]:
+    ) -> set[LeaseKey]:
         has_results = any(map(_RESULT, members))  # they need a second statement in the same transaction
         try:
             return self._statement(
@@ -185,7 +189,7 @@ class HotPath:
 
     def _close_failures(
         self, conn: psycopg.Connection[Any], worker: int, verdict: Verdict, failures: Sequence[Failure]
-    ) -> set[tuple[int, int]]:
+    ) -> set[LeaseKey]:
         try:
             done, now = self._statement(conn, "close", lambda tx: closing.close_failures(tx, worker, verdict, failures))
         except Exception as exc:
@@ -194,7 +198,7 @@ class HotPath:
             return set()
         if verdict.cause:
             failure_batches.report_dead_letters(done, verdict.cause, now)
-        return {(c.seq, c.fence) for c in done}
+        return set(map(lease_key, done))
 
     def _close_rest(self, conn: psycopg.Connection[Any], worker: int, rest: Sequence[Closing]) -> list[Closed]:
         def work(tx: PostgresTx) -> list[Closed]:
@@ -206,10 +210,10 @@ class HotPath:
         with conn.pipeline():
             return self._statement(conn, "close", work, framed=True)
 
-    async def extend(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> set[int]:
+    async def extend(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> set[int]:
         return (await to_daemon_thread(self.extend_sync, worker, leases, lease_us)).lost
 
-    def extend_sync(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> Extended:
+    def extend_sync(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> Extended:
         work = self._extending(worker, leases, lease_us)
         if not leases:
             self._beats.expire_connections(0.0)
@@ -222,13 +226,17 @@ class HotPath:
         return self._pooled_beats.call(work)
 
     def _extending(
-        self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int
+        self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int
     ) -> Callable[[psycopg.Connection[Any], bool], Extended]:
-        ordered = sorted(leases)
-        params = (worker, array(seq for seq, _ in ordered), array(fence for _, fence in ordered), lease_us)
+        columns = [array(column) for column in zip(*sorted(leases), strict=True)]
+        seqs, fences, starts = columns + ["{}"] * (3 - len(columns))
+        params = (worker, seqs, fences, starts, lease_us, workers.name_of(worker))
 
         def work(conn: psycopg.Connection[Any], again: bool) -> Extended:
-            ((lost, untouched),) = self._statement(conn, "extend", lambda tx: tx.rows(sql("extend_leases"), params))
+            rows = self._statement(conn, "extend", lambda tx: tx.rows(sql("extend_leases"), params))
+            if not rows:
+                raise Unregistered
+            ((lost, untouched),) = rows
             return Extended(set(lost), frozenset(untouched))
 
         return work

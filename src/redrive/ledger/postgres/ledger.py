@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
-import socket
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from typing import Any, Final, TypeVar, cast
@@ -34,7 +32,7 @@ from redrive.ledger.postgres.polling import Looks
 from redrive.ledger.postgres.transact import KEPT, Transactions
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
-from redrive.ledger.tables import idempotent_handlers, policies
+from redrive.ledger.tables import policies, workers
 from redrive.ledger.tx import Operation, Tx
 from redrive.process import fork
 from redrive.process.threads import DaemonExecutor
@@ -225,9 +223,7 @@ class PostgresLedger:
         slots: int = 0,
         app_version: str | None = None,
     ) -> int:
-        from redrive import __version__
-
-        row = (name, socket.gethostname(), os.getpid(), __version__, json.dumps(sorted(routes)))
+        handled = tuple(routes)  # the transaction may be retried
 
         def operation(tx: Tx, now: int) -> int:
             for grant in sorted(grants):
@@ -237,14 +233,12 @@ class PostgresLedger:
                     sql("handler_set"),
                     (grant.handler, grant.envelope_version, policy.version, policy.max_attempts, policy.max_age, now),
                 )
-            number: int = tx.rows(sql("worker_insert"), (*row, now, slots, app_version))[0][0]
-            idempotent_handlers.declare(tx, number, grants)
-            return number
+            return workers.register(tx, now, name, handled, grants, slots, app_version)
 
         return await self.transact(operation, "worker")
 
     async def retire_worker(self, worker: int) -> None:
-        await self.transact(lambda tx, now: tx.run(sql("worker_stopped"), (worker, now)), "worker")
+        await self.transact(lambda tx, now: workers.retire(tx, now, worker), "worker")
 
     async def claim(
         self,
@@ -268,10 +262,10 @@ class PostgresLedger:
     async def close_attempts(self, worker: int, closings: Sequence[Closing]) -> list[Closed]:
         return await self._hot_path.close_attempts(worker, closings)
 
-    async def extend(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> set[int]:
+    async def extend(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> set[int]:
         return await self._hot_path.extend(worker, leases, lease_us)
 
-    def extend_sync(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> Extended:
+    def extend_sync(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> Extended:
         return self._hot_path.extend_sync(worker, leases, lease_us)
 
     async def reap(

@@ -13,7 +13,7 @@ from redrive.ledger.postgres.connect import PostgresUrl, lost
 from redrive.ledger.postgres.connections import Connections
 from redrive.ledger.postgres.tx import PostgresTx, PsycopgTx
 from redrive.ledger.statements import sql
-from redrive.ledger.tx import Operation
+from redrive.ledger.tx import Operation, Row
 from redrive.process import failpoint
 from redrive.process.failpoint import hit
 
@@ -118,7 +118,7 @@ class Transactions:
                 if exc.__cause__ is None or not lost(exc.__cause__):
                     raise
                 failures += 1
-                if commit.asked and commit.xid is not None and self._took_effect(commit.xid, end):
+                if commit.asked and commit.transaction and self._took_effect(commit.transaction, end):
                     return commit.done(results[0])
                 if time.monotonic() >= end:
                     raise
@@ -133,12 +133,13 @@ class Transactions:
             now: int = tx.rows(sql("clock_read"))[0][0]
             self.observe(now)
             results.append(operation(tx, now))
-            commit.xid = tx.rows(sql("transaction_id"))[0][0]
-            if commit.xid is not None:  # a read-only transaction has no ID
+            (transaction,) = tx.rows(sql("transaction_id"))
+            if transaction[0] is not None:  # a read-only transaction has no ID
+                commit.transaction = transaction
                 hit(point + ".before_commit")
             commit.after = tx.after_commit
             commit.asked = True
-        if commit.xid is not None:
+        if commit.transaction:
             hit(point + ".after_commit")
 
     def _set(self, tx: PostgresTx) -> None:
@@ -146,15 +147,17 @@ class Transactions:
         if self._framed:
             tx.rows(sql("transaction_settings"), ("" if self._clock is None else str(self._clock()),))
 
-    def _took_effect(self, xid: str, end: float) -> bool:
+    def _took_effect(self, transaction: Row, end: float) -> bool:
         """Return whether a transaction committed. Raise :class:`LedgerUnavailable` if still unknown at ``end``."""
         failures = 0
         while True:
             try:
                 with self.connections.use(fresh=True) as conn:
-                    status = PsycopgTx(conn, self.url.schema).rows(sql("transaction_status"), (xid,))[0][0]
+                    status = PsycopgTx(conn, self.url.schema).rows(sql("transaction_status"), transaction)[0][0]
                 if status in ("committed", "aborted"):
                     return bool(status == "committed")
+                if status == "unverified":
+                    end = 0.0
             except InvalidInput:
                 end = 0.0  # the new primary after a failover does not know this ID, so give up
             except LedgerError as exc:
@@ -212,11 +215,12 @@ class Transactions:
 class _Commit:
     """The progress of a commit, used to recover from a lost connection."""
 
-    __slots__ = ("after", "asked", "xid")
+    __slots__ = ("after", "asked", "transaction")
 
     def __init__(self) -> None:
         self.asked = False
-        self.xid: str | None = None
+        self.transaction: Row = ()
+        """The row of the ``transaction_id`` statement, if the transaction has written."""
         self.after: list[Callable[[], None]] = []
 
     def done(self, result: T) -> T:

@@ -8,7 +8,8 @@ UPDATE clock SET now = max(now, ?1) RETURNING now
 -- See accept_2. Adds the state of each existing delivery.
 SELECT ord, seq, decided, info, CASE WHEN decided = 'duplicate' THEN {schema}.disposition_1(seq) END
 FROM {schema}.accept_2($1::text, $2::text, $3::text::int[], $4::text::int[], $5::text, $6::bytea, $7::bytea, $8::bytea,
-                       $9::text::int[], $10::text, $11::text, $12::text, $13::int, $14::boolean)
+                       $9::text::int[], {schema}.unstored_policies_1($10::text), $11::text, $12::text, $13::int,
+                       $14::boolean)
 
 -- name: accept_part (postgres)
 -- As accept, but omits the new deliveries from the result.

@@ -5,12 +5,14 @@
 
 -- name: reserve (postgres)
 -- See reserve_2. Columns are in Lease order, followed by available_at and info. The last row is not a delivery.
+-- The condition is evaluated first: unless $19 is the worker's name, nothing is claimed and there are no rows.
 SELECT seq, delivery_id, handler, tenant, scope, destination, generation, attempt, max_attempts, deadline_at, fence,
        started_at, leased_until, deferrals, ambiguous, envelope_version, content_type, payload, payload_hash,
        policy_version, event_id, event_type, occurred_at, available_at, info
 FROM {schema}.reserve_2($1::int, $2::text::bigint[], $3::int, $4::int, $5::int, $6::bigint, $7::bigint, $8::boolean,
                         $9::boolean, $10::text::bigint[], $11::text::int[], $12::text::bigint[], $13::text::int[],
                         $14::text::bigint[], $15::text::bigint[], $16::text::bigint[], $17::text::bigint[], $18::text::bigint[])
+WHERE {schema}.is_registered_1($1::int, $19::text)
 
 -- name: check_claim (postgres)
 -- A claim for `redrive check`. Real routes are never negative, so it leases nothing.
@@ -18,14 +20,15 @@ SELECT info FROM {schema}.reserve_2(0, ARRAY[-1]::bigint[], 1, 0, 0, 1000000, 0,
                                     '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}')
 
 -- name: reserve_without (postgres)
--- See reserve_without_1. Takes the parameters of reserve, plus $19 excluded [[handler, destination], ...] (JSON)
+-- See reserve_without_1. Takes the parameters of reserve, plus $20 excluded [[handler, destination], ...] (JSON)
 SELECT seq, delivery_id, handler, tenant, scope, destination, generation, attempt, max_attempts, deadline_at, fence,
        started_at, leased_until, deferrals, ambiguous, envelope_version, content_type, payload, payload_hash,
        policy_version, event_id, event_type, occurred_at, available_at, info
 FROM {schema}.reserve_without_1($1::int, $2::text::bigint[], $3::int, $4::int, $5::int, $6::bigint, $7::bigint,
                                 $8::boolean, $9::boolean, $10::text::bigint[], $11::text::int[], $12::text::bigint[],
                                 $13::text::int[], $14::text::bigint[], $15::text::bigint[], $16::text::bigint[],
-                                $17::text::bigint[], $18::text::bigint[], $19::text)
+                                $17::text::bigint[], $18::text::bigint[], $20::text)
+WHERE {schema}.is_registered_1($1::int, $19::text)
 
 -- name: fair_without (sqlite)
 -- The given deliveries whose (handler, destination) pair is excluded from this claim.
@@ -36,8 +39,10 @@ WHERE EXISTS (SELECT 1 FROM json_each(?2) w
               WHERE json_extract(w.value, '$[0]') = d.handler AND json_extract(w.value, '$[1]') = d.destination)
 
 -- name: extend_leases (postgres)
--- See extend_2.
-SELECT lost, untouched FROM {schema}.extend_2($1::int, $2::text::bigint[], $3::text::bigint[], $4::bigint)
+-- See extend_3. Unless $6 is the worker's name, nothing changes and there is no row.
+SELECT lost, untouched
+FROM {schema}.extend_3($1::int, $2::text::bigint[], $3::text::bigint[], $4::text::bigint[], $5::bigint)
+WHERE {schema}.is_registered_1($1::int, $6::text)
 
 -- name: claim_running (postgres)
 -- Whether the backend of a lost connection is still running any version of the claim function. $1 pid
@@ -208,9 +213,9 @@ WHERE seq IN (SELECT value FROM json_each(?1))
 
 -- name: extend (sqlite)
 -- Extend a lease that is still held, unless it expired and its concurrency permit was reassigned.
--- ?1 seq ?2 fence ?3 worker ?4 leased_until ?5 now
+-- ?1 seq ?2 fence ?3 worker ?4 leased_until ?5 now ?6 started_at, or null for any
 UPDATE delivery_state SET leased_until = max(leased_until, ?4)
-WHERE seq = ?1 AND fence = ?2 AND disposition = 1 AND leased_by = ?3
+WHERE seq = ?1 AND fence = ?2 AND started_at = coalesce(?6, started_at) AND disposition = 1 AND leased_by = ?3
   AND (leased_until > ?5 OR NOT EXISTS (SELECT 1 FROM permit p WHERE p.seq = ?1 AND p.fence = ?2 AND p.given_away = 1))
 RETURNING seq
 

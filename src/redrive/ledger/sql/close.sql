@@ -41,7 +41,7 @@ SET disposition = $3::smallint, attempt = $4::integer, available_at = $5::bigint
 WHERE seq = $1::bigint AND fence = $2::bigint
 
 -- name: attempt_find
-SELECT outcome FROM {schema}.attempt WHERE seq = $1::bigint AND fence = $2::bigint
+SELECT outcome, started_at FROM {schema}.attempt WHERE seq = $1::bigint AND fence = $2::bigint
 
 -- name: attempt_span
 -- A generation's attempt count, first start, last end and delivery ID. $1 seq $2 generation
@@ -74,27 +74,28 @@ LIMIT 1
 SELECT 1 FROM transition WHERE seq = ?1 AND kind = ?2 AND fence = ?3 AND category IS ?4 LIMIT 1
 
 -- name: close_successes (postgres)
--- See close_1.
-SELECT {schema}.close_1($1::int, $2::text::bigint[], $3::text::bigint[], $4::text::int[], $5::text::int[],
+-- See close_2.
+SELECT {schema}.close_2($1::int, $2::text::bigint[], $3::text::bigint[], $4::text::int[], $5::text::int[],
                         $6::text::bigint[], $7::text::int[], $8::text::bigint[], $9::text, $10::text, $11::int,
                         $12::int, $13::int)
 
 -- name: success_attempts (sqlite)
 -- Insert attempt rows for successes whose leases are current and unexpired. Must run before success_states.
--- ?1 JSON object {seq: fence * 2^40 + duration} ?2 now ?3 outcome ?4 category ?5 status ?6 flags
+-- ?1 JSON object {started_at: {seq: fence * 2^40 + duration}} ?2 now ?3 outcome ?4 category ?5 status ?6 flags
 INSERT INTO attempt (seq, fence, generation, number, worker, started_at, ended_at, duration, outcome, category, status,
                      deferrals, flags)
 SELECT s.seq, s.fence, s.generation, s.attempt, s.leased_by, s.started_at, max(?2, s.started_at),
        j.value & 1099511627775, ?3, ?4, ?5, s.deferrals, ?6
-FROM json_each(?1) j CROSS JOIN delivery_state s NOT INDEXED ON s.seq = CAST(j.key AS INTEGER)
-WHERE s.fence = j.value >> 40 AND s.disposition = 1 AND s.leased_until > ?2
+FROM json_each(?1) claim CROSS JOIN json_each(claim.value) j
+     CROSS JOIN delivery_state s NOT INDEXED ON s.seq = CAST(j.key AS INTEGER)
+WHERE s.fence = j.value >> 40 AND s.started_at = CAST(claim.key AS INTEGER) AND s.disposition = 1 AND s.leased_until > ?2
 
 -- name: success_states (sqlite)
--- ?1 the JSON object passed to success_attempts ?2 disposition ?3 category
+-- ?1 JSON array of seqs ?2 disposition ?3 category
 UPDATE delivery_state
 SET disposition = ?2, leased_by = NULL, leased_until = NULL, started_at = NULL, deferrals = 0, own_faults = 0,
     ambiguous = 0, last_category = ?3
-WHERE seq IN (SELECT CAST(key AS INTEGER) FROM json_each(?1))
+WHERE seq IN (SELECT value FROM json_each(?1))
 
 -- name: receiver_duplicate_add (postgres)
 -- Count receiver-reported duplicates by destination, in per-session rows to avoid lock contention.

@@ -12,14 +12,25 @@ SELECT 1 FROM {schema}.job_result WHERE seq = $1::bigint
 
 -- name: job_state
 -- Read without a lock, for polling. $1 seq
-SELECT disposition, fence, leased_until, cancel_requested FROM {schema}.delivery_state WHERE seq = $1::bigint
+SELECT disposition FROM {schema}.delivery_state WHERE seq = $1::bigint
+
+-- name: lease_expiry
+-- When a lease expires. There is no row if it has ended. $1 seq $2 fence $3 started_at
+SELECT leased_until FROM {schema}.delivery_state
+WHERE seq = $1::bigint AND fence = $2::bigint AND started_at = $3::bigint AND disposition + 0 = 1
+
+-- name: job_cancelled
+-- Whether a delivery is cancelled (5) or asked to cancel. There is no row if its seq was reissued. $1 seq $2 delivery ID
+SELECT s.disposition = 5 OR s.cancel_requested = 1 FROM {schema}.delivery_state s
+WHERE s.seq = $1::bigint AND (SELECT d.delivery_id FROM {schema}.delivery d WHERE d.seq = s.seq) = $2::bytea
 
 -- name: progress_set
 -- Store progress, unless the attempt has ended or a later report is already stored.
--- $1 seq $2 fence $3 revision $4 done $5 total $6 message
+-- $1 seq $2 fence $3 started_at $4 revision $5 done $6 total $7 message
 INSERT INTO {schema}.job_progress (seq, fence, revision, done, total, message)
-SELECT seq, fence, $3::bigint, $4::bigint, $5::bigint, $6::text
-FROM {schema}.delivery_state WHERE seq = $1::bigint AND fence = $2::bigint AND disposition + 0 = 1
+SELECT seq, fence, $4::bigint, $5::bigint, $6::bigint, $7::text
+FROM {schema}.delivery_state
+WHERE seq = $1::bigint AND fence = $2::bigint AND started_at = $3::bigint AND disposition + 0 = 1
 ON CONFLICT (seq) DO UPDATE
 SET fence = excluded.fence, revision = excluded.revision, done = excluded.done, total = excluded.total,
     message = excluded.message

@@ -41,11 +41,20 @@ SELECT set_config('synchronous_commit', CASE current_setting('synchronous_commit
 SELECT set_config('lock_timeout', '10s', true)
 
 -- name: transaction_id (postgres)
-SELECT pg_current_xact_id_if_assigned()::text
+-- The transaction's ID, if it has written, with the server's start time and the current time in Unix seconds.
+SELECT pg_current_xact_id_if_assigned()::text, extract(epoch FROM pg_postmaster_start_time())::text,
+       extract(epoch FROM clock_timestamp())::text
 
 -- name: transaction_status (postgres)
--- The status of a transaction whose COMMIT got no response. $1 transaction ID
-SELECT pg_xact_status($1::text::xid8)
+-- The status of a transaction whose COMMIT got no response. $1 $2 $3 the result of transaction_id
+--
+-- A server that has started or been promoted since may have given the ID to another transaction. It has not if it
+-- replayed a commit made after this transaction's writes. Otherwise, a commit with this ID is 'unverified'.
+SELECT CASE WHEN status IS DISTINCT FROM 'committed' THEN status
+            WHEN extract(epoch FROM pg_postmaster_start_time())::text = $2::text THEN status
+            WHEN extract(epoch FROM pg_last_xact_replay_timestamp()) >= $3::text::numeric THEN status
+            ELSE 'unverified' END
+FROM pg_xact_status($1::text::xid8) AS status
 
 -- name: steady_plans (postgres)
 -- Prefer index scans for the rest of the transaction, regardless of statistics. A table without a suitable index is
@@ -96,6 +105,42 @@ SELECT current_setting('max_connections')::int - current_setting('superuser_rese
        (SELECT s.numbackends FROM pg_stat_database s WHERE s.datname = current_database()),
        (SELECT r.rolconnlimit FROM pg_roles r WHERE r.rolname = current_user),
        (SELECT count(*)::int FROM pg_stat_activity a WHERE a.usename = current_user)
+
+-- name: check_standbys (postgres)
+-- Physical standbys: name, and whether commits wait for it. A user without pg_monitor sees null unless none can.
+SELECT r.application_name,
+       CASE WHEN current_setting('synchronous_standby_names') = '' OR current_setting('synchronous_commit') = 'local'
+            THEN false ELSE r.sync_state IN ('sync', 'quorum') END
+FROM pg_stat_replication r JOIN pg_stat_activity a USING (pid)
+WHERE a.datid IS NULL AND r.application_name NOT IN ('pg_basebackup', 'pg_receivewal')
+ORDER BY 1
+
+-- name: check_sequences (postgres)
+-- Each sequence, whether it is behind its table, and the statement that advances it. pg_sequences shows no value for a
+-- sequence that is unused or was restarted, so nextval reads that one. The identity table includes deleted deliveries,
+-- but has no index on seq.
+SELECT s.sequencename::text,
+       CASE WHEN t.highest IS NULL THEN false
+            WHEN s.last_value IS NOT NULL THEN s.last_value < t.highest
+            WHEN current_setting('transaction_read_only')::boolean THEN false
+            ELSE nextval(s.schemaname || '.' || s.sequencename) < t.highest END,
+       'SELECT setval(' || quote_literal(s.schemaname || '.' || s.sequencename) || ', max(' || t.column_name || ')) FROM '
+         || s.schemaname || '.' || t.table_name || ';'
+FROM (VALUES ('delivery_seq', 'identity', 'seq', (SELECT max(seq) FROM {schema}.delivery)),
+             ('event_seq', 'event', 'event_seq', (SELECT max(event_seq) FROM {schema}.event)),
+             (NULL, 'dead_letter', 'dead_letter', (SELECT max(dead_letter) FROM {schema}.dead_letter)),
+             (NULL, 'gate', 'gate', (SELECT max(gate) FROM {schema}.gate)),
+             (NULL, 'gate_event', 'gate_event', (SELECT max(gate_event) FROM {schema}.gate_event)),
+             (NULL, 'operator_token', 'operator_token', (SELECT max(operator_token) FROM {schema}.operator_token)),
+             (NULL, 'pause', 'pause', (SELECT max(pause) FROM {schema}.pause)),
+             (NULL, 'redrive', 'redrive', (SELECT max(redrive) FROM {schema}.redrive)),
+             (NULL, 'repeat', 'repeat', (SELECT max(repeat) FROM {schema}.repeat)),
+             (NULL, 'transition', 'transition', (SELECT max(transition) FROM {schema}.transition)),
+             (NULL, 'worker', 'worker', (SELECT max(worker) FROM {schema}.worker))
+     ) AS t (name, table_name, column_name, highest)
+JOIN pg_sequences s
+  ON s.schemaname = '{schema}' AND s.sequencename = coalesce(t.name, t.table_name || '_' || t.column_name || '_seq')
+ORDER BY 1
 
 -- name: check_privileges (postgres)
 -- Privileges that a worker needs and this user lacks: object kind, name, privilege. $1 the schema

@@ -1,9 +1,14 @@
 -- Worker registration, heartbeats, maintenance election, and the envelope versions in use.
 
 -- name: worker_insert
+-- The name exists if an earlier try has committed without a response.
 INSERT INTO {schema}.worker (name, host, pid, version, routes, started_at, seen_at, slots, app_version)
 VALUES ($1::text, $2::text, $3::integer, $4::text, $5::text, $6::bigint, $6::bigint, $7::integer, $8::text)
+ON CONFLICT (name) DO UPDATE SET seen_at = excluded.seen_at
 RETURNING worker
+
+-- name: worker_name
+SELECT name FROM {schema}.worker WHERE worker = $1::integer
 
 -- name: worker_seen
 -- Record a heartbeat. $1 worker $2 now $3 skip if the last heartbeat is later than this

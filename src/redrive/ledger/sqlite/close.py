@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+from collections import defaultdict
 from collections.abc import Sequence
 from functools import partial
+from itertools import chain
 from typing import Final
 
 from redrive.domain.delivery import AFTER_SUCCESS, Closed, Closing
@@ -17,6 +19,8 @@ from redrive.ledger.sqlite.tx import RawTx
 
 _DURATION_BITS: Final = 40
 _DURATION_MAX: Final = (1 << _DURATION_BITS) - 1
+_Claims = defaultdict[int, dict[int, int]]
+"""Packed fencing tokens and durations, by start time and ``seq``."""
 
 
 def close(tx: RawTx, now: int, worker: int, closings: Sequence[Closing]) -> list[Closed]:
@@ -44,6 +48,7 @@ def _close_failures(tx: RawTx, now: int, verdict: Verdict, failures: Sequence[Fa
             None if cause else now + delay,
             c.outcome.error or c.outcome.excerpt,
             c.outcome.message,
+            c.started_at,
         )
         for c, delay in failures
     }
@@ -61,30 +66,30 @@ def _close_failures(tx: RawTx, now: int, verdict: Verdict, failures: Sequence[Fa
 
 
 def _close_successes(tx: RawTx, now: int, closings: Sequence[Closing]) -> bool:
-    """Record successes in bulk. Write nothing and return False if any is late, duplicated or has a stale fencing token.
+    """Record successes in bulk. Write nothing and return False if any is late, duplicated or for another lease.
 
     Each kind of success needs two statements regardless of batch size. The attempt row is built from the state row,
     and the fencing token and duration are packed into one integer.
     """
-    groups: dict[tuple[str, str, int | None, int], dict[int, int]] = {}
-    outcome, group = None, {}
+    if len({c.seq for c in closings}) != len(closings):
+        return False
+    groups: defaultdict[tuple[str, str, int | None, int], _Claims] = defaultdict(lambda: defaultdict(dict))
+    outcome = None
     for c in closings:
         if c.outcome is not outcome:  # most attempts share one object
             outcome = c.outcome
-            group = groups.setdefault((outcome.kind, outcome.category, outcome.status, outcome.flags._value_), {})
-        duration = c.duration_us
-        group[c.seq] = c.fence << _DURATION_BITS | (duration if duration < _DURATION_MAX else _DURATION_MAX)
-    if sum(map(len, groups.values())) != len(closings):
-        return False  # the same delivery twice
+            claims = groups[outcome.kind, outcome.category, outcome.status, outcome.flags._value_]
+        duration = c.duration_us if c.duration_us < _DURATION_MAX else _DURATION_MAX
+        claims[c.started_at][c.seq] = c.fence << _DURATION_BITS | duration
     tx.conn.execute("SAVEPOINT successes")
-    for (kind, category, status, flags), group in groups.items():
-        packed = json.dumps(group)
-        if tx.run(sql("success_attempts"), (packed, now, kind, category, status, flags)) != len(group):
+    for (kind, category, status, flags), claims in groups.items():
+        seqs = list(chain.from_iterable(claims.values()))
+        if tx.run(sql("success_attempts"), (json.dumps(claims), now, kind, category, status, flags)) != len(seqs):
             tx.conn.execute("ROLLBACK TO successes")
             tx.conn.execute("RELEASE successes")
             return False
-        tx.run(sql("success_states"), (packed, int(AFTER_SUCCESS[kind]), category))
+        tx.run(sql("success_states"), (json.dumps(seqs), int(AFTER_SUCCESS[kind]), category))
         if flags & Flag.RECEIVER_DUPLICATE:
-            tx.run(sql("receiver_duplicate_add"), (packed,))
+            tx.run(sql("receiver_duplicate_add"), (json.dumps(dict.fromkeys(seqs)),))
     tx.conn.execute("RELEASE successes")
     return True

@@ -20,6 +20,7 @@ from redrive.errors import (
     LedgerError,
     LedgerFull,
     LedgerReadOnly,
+    LedgerVersion,
     NotALedger,
     NotFound,
 )
@@ -118,6 +119,29 @@ def _missing(path: Path) -> bool:
     except OSError as error:
         return isinstance(error, FileNotFoundError | NotADirectoryError)
     return False
+
+
+class FileIdentity:
+    """The file that a path named when the ledger was opened. Open connections keep using it after it is replaced."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path.absolute()
+        self._inode = self._current()
+
+    def check(self) -> None:
+        """Raise :class:`LedgerVersion`, which stops a worker, if the path now names another file."""
+        if self._current() not in (self._inode, None):
+            raise LedgerVersion(
+                f"ledger {self._path} was replaced by another file while this process was using it",
+                param="ledger",
+                hint="restart this process; stop every process before you restore a backup",
+            )
+
+    def _current(self) -> int | None:
+        try:
+            return self._path.stat().st_ino
+        except OSError:
+            return None
 
 
 def connect_ledger(path: Path) -> sqlite3.Connection:

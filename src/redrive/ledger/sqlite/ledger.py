@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 import json
 import os
-import socket
 import sqlite3
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -38,7 +37,7 @@ from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.structure import damage
 from redrive.ledger.sqlite.tx import RawTx, Tx
 from redrive.ledger.sqlite.writer import Operation, Writer
-from redrive.ledger.tables import idempotent_handlers, policies
+from redrive.ledger.tables import policies, workers
 from redrive.ledger.tx import Operation as AnyOperation
 from redrive.ledger.tx import Tx as AnyTx
 from redrive.process import fork
@@ -185,6 +184,7 @@ class SqliteLedger:
         """Run ``query(tx)`` on one consistent snapshot, without blocking or being blocked by writers."""
         if self._closed:
             raise LedgerError("the ledger is closed")
+        self.writer.file.check()
         with GATE:
             try:
                 conn = self._readers.pop()
@@ -223,20 +223,14 @@ class SqliteLedger:
         slots: int = 0,
         app_version: str | None = None,
     ) -> int:
-        from redrive import __version__
-
-        row = (name, socket.gethostname(), os.getpid(), __version__, json.dumps(sorted(routes)))
-
         def operation(tx: RawTx, now: int) -> int:
-            number: int = tx.rows(sql("worker_insert"), (*row, now, slots, app_version))[0][0]
-            idempotent_handlers.declare(tx, number, grants)
-            return number
+            return workers.register(tx, now, name, routes, grants, slots, app_version)
 
         return await self.writer.run(operation, "worker")
 
     async def retire_worker(self, worker: int) -> None:
         self._turns.pop(worker, None)
-        await self.writer.run(lambda tx, now: tx.run(sql("worker_stopped"), (worker, now)), "worker")
+        await self.writer.run(lambda tx, now: workers.retire(tx, now, worker), "worker")
 
     async def claim(
         self,
@@ -256,6 +250,7 @@ class SqliteLedger:
         numbers = [identity.route_of(*route) for route in order]
 
         def operation(tx: RawTx, now: int) -> Claimed:
+            workers.require_registered(tx, worker)
             claimed = reserving.reserve(tx, now, worker, numbers, wants, lease_us, turns, solo=solo, without=without)
             turns.rota.served(order, wants, claimed.leases)
             granted(claimed.leases)
@@ -273,10 +268,10 @@ class SqliteLedger:
     async def close_attempts(self, worker: int, closings: Sequence[Closing]) -> list[Closed]:
         return await self.writer.run(lambda tx, now: closing.close(tx, now, worker, closings), "close")
 
-    async def extend(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> set[int]:
+    async def extend(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> set[int]:
         return await self.writer.run(lambda tx, now: reserving.extend(tx, now, worker, leases, lease_us), "extend")
 
-    def extend_sync(self, worker: int, leases: Sequence[tuple[int, int]], lease_us: int) -> Extended:
+    def extend_sync(self, worker: int, leases: Sequence[tuple[int, ...]], lease_us: int) -> Extended:
         """Extend leases synchronously, for the heartbeat thread."""
         operation = partial(_extending, worker, leases, lease_us)
         return Extended(self.transact_sync(operation, "extend"))
@@ -360,7 +355,7 @@ class SqliteLedger:
         return done
 
 
-def _extending(worker: int, leases: Sequence[tuple[int, int]], lease_us: int, tx: RawTx, now: int) -> set[int]:
+def _extending(worker: int, leases: Sequence[tuple[int, ...]], lease_us: int, tx: RawTx, now: int) -> set[int]:
     return reserving.extend(tx, now, worker, leases, lease_us)
 
 

@@ -13,6 +13,7 @@ from redrive.domain.ports import Claimed, Wants
 from redrive.ledger.sqlite.fair import Choice, Turns
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
+from redrive.ledger.tables import workers
 
 IDLE_SEEN_US: Final = 15_000_000
 """Minimum interval between an idle worker's heartbeat writes, each of which costs a commit."""
@@ -88,9 +89,14 @@ def _read(tx: RawTx, seqs: Sequence[int], started_at: int, until: int) -> tuple[
     return [lease for _, _, lease in ordered], [started_at - due for _, due, _ in ordered]
 
 
-def extend(tx: RawTx, now: int, worker: int, leases: Collection[tuple[int, int]], lease_us: int) -> set[int]:
+def extend(tx: RawTx, now: int, worker: int, leases: Collection[tuple[int, ...]], lease_us: int) -> set[int]:
     """Extend the leases that the worker still holds, and return the seqs of those it has lost."""
+    workers.require_registered(tx, worker)
     statement, until = sql("extend"), now + lease_us
-    lost = {seq for seq, fence in leases if not tx.rows(statement, (seq, fence, worker, until, now))}
+    lost = {
+        seq
+        for seq, fence, *start in leases
+        if not tx.rows(statement, (seq, fence, worker, until, now, start[0] if start else None))
+    }
     tx.run(sql("worker_seen"), (worker, now, now if leases else now - IDLE_SEEN_US))
     return lost

@@ -23,7 +23,7 @@ from redrive.errors import LedgerError
 from redrive.ledger.sqlite import connect as connecting
 from redrive.ledger.sqlite.checkpoint import checkpoint, is_as_long
 from redrive.ledger.sqlite.clock import ALARM_US, LedgerClock
-from redrive.ledger.sqlite.connect import connect_ledger, translate
+from redrive.ledger.sqlite.connect import FileIdentity, connect_ledger, translate
 from redrive.ledger.sqlite.inherited import check_lock
 from redrive.ledger.sqlite.statements import sql
 from redrive.ledger.sqlite.tx import RawTx
@@ -75,6 +75,7 @@ class Writer:
 
     def __init__(self, path: Path, clock: LedgerClock) -> None:
         self._path = path
+        self.file = FileIdentity(path)
         self._clock = clock
         self._queue: queue.SimpleQueue[_Job[Any] | None] = queue.SimpleQueue()
         self._conn: sqlite3.Connection | None = None
@@ -231,6 +232,7 @@ class Writer:
     @contextlib.contextmanager
     def _connection(self) -> Iterator[sqlite3.Connection]:
         """Borrow the writer's connection, blocking forks while it is in use."""
+        self.file.check()
         with GATE:
             conn, self._conn = self._conn, None
             if conn is None:

@@ -310,3 +310,27 @@ BEGIN
     USING ERRCODE = 'RD002';
 END
 $$;
+
+-- Reduce a JSON object of policy specs by version to those that accept_2 must insert. A producer cannot remember which
+-- policies are stored, because a failover or a restore can lose them.
+CREATE OR REPLACE FUNCTION {schema}.unstored_policies_1(policies text) RETURNS text LANGUAGE plpgsql
+SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+  unstored json;
+  policy   record;
+BEGIN
+  SELECT json_object_agg(p.key, p.value) INTO unstored FROM json_each_text(policies::json) p
+  WHERE (SELECT s.version FROM {schema}.policy s WHERE s.version = p.key::bigint) IS NULL;
+  IF unstored IS NULL OR current_setting('transaction_isolation') = 'read committed' THEN
+    RETURN coalesce(unstored::text, '{}');
+  END IF;
+  FOR policy IN SELECT p.key::bigint AS version, p.value AS spec FROM json_each_text(unstored) p ORDER BY 1 LOOP
+    BEGIN
+      INSERT INTO {schema}.policy (version, spec) VALUES (policy.version, policy.spec) ON CONFLICT DO NOTHING;
+    EXCEPTION WHEN serialization_failure THEN
+      NULL;  -- it was stored after this transaction's snapshot
+    END;
+  END LOOP;
+  RETURN '{}';
+END
+$$;

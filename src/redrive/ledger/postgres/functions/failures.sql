@@ -2,7 +2,7 @@
 --
 -- Skip a delivery if its lease has ended, it was cancelled, or its retry would pass the deadline. of_seqs must be sorted
 -- to avoid deadlocks. excerpts and messages are JSON arrays. Return the seqs recorded and the time.
-CREATE OR REPLACE FUNCTION {schema}.close_failures_1(by_worker int, of_seqs bigint[], fences bigint[], starts bigint[],
+CREATE OR REPLACE FUNCTION {schema}.close_failures_2(by_worker int, of_seqs bigint[], fences bigint[], starts bigint[],
                                                      put_off int[], durations bigint[], delays bigint[], excerpts json,
                                                      messages json, as_outcome text, as_category text, as_status int,
                                                      as_retry_after bigint, as_flags int, as_location text,
@@ -26,8 +26,8 @@ BEGIN
     FROM ROWS FROM (unnest(of_seqs), unnest(fences), unnest(starts), unnest(put_off), unnest(durations), unnest(delays),
                     json_array_elements_text(excerpts), json_array_elements_text(messages))
          c (seq, fence, started_at, deferrals, duration, delay, excerpt, message)
-    WHERE s.seq = c.seq AND s.fence = c.fence AND s.disposition + 0 = 1 AND s.leased_until > now_us
-      AND s.cancel_requested = 0 AND (NOT retry OR now_us + c.delay < s.deadline_at)
+    WHERE s.seq = c.seq AND s.fence = c.fence AND s.started_at = c.started_at AND s.disposition + 0 = 1
+      AND s.leased_until > now_us AND s.cancel_requested = 0 AND (NOT retry OR now_us + c.delay < s.deadline_at)
     RETURNING c.*, s.generation, s.attempt, greatest(now_us, c.started_at) AS ended_at
   ), attempts AS (
     INSERT INTO {schema}.attempt (seq, fence, generation, number, worker, started_at, ended_at, duration, outcome,

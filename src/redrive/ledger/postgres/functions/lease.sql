@@ -1,4 +1,14 @@
 -- Granting, recovering, extending and completing leases.
+--
+-- A lease is identified by seq, fence and started_at, because a failover or a restore can reissue the first two.
+
+-- Return whether a worker's number still belongs to the worker with this name. A null name is not checked.
+CREATE OR REPLACE FUNCTION {schema}.is_registered_1(by_worker int, by_name text) RETURNS boolean
+LANGUAGE plpgsql STABLE SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
+BEGIN
+  RETURN by_name IS NULL OR (SELECT w.name FROM {schema}.worker w WHERE w.worker = by_worker) IS NOT DISTINCT FROM by_name;
+END
+$$;
 
 -- Lease deliveries and count an attempt for each. The rows must be locked, so that their ctids are stable.
 CREATE OR REPLACE FUNCTION {schema}.lease_1(by_worker int, got tid[], now_us bigint, lease_us bigint) RETURNS bigint[]
@@ -69,12 +79,12 @@ END
 $$;
 
 -- Extend the worker's leases and record its heartbeat. The clock is read after locking, so a lease that a claim saw as
--- expired is also expired here.
+-- expired is also expired here. A null in starts matches any start time.
 --
 --   lost       leases no longer held, or expired with their concurrency permit revoked
 --   untouched  leases locked by another transaction, skipped so that they do not block the rest
-CREATE OR REPLACE FUNCTION {schema}.extend_2(by_worker int, of_seqs bigint[], fences bigint[], lease_us bigint,
-                                             OUT lost bigint[], OUT untouched bigint[])
+CREATE OR REPLACE FUNCTION {schema}.extend_3(by_worker int, of_seqs bigint[], fences bigint[], starts bigint[],
+                                             lease_us bigint, OUT lost bigint[], OUT untouched bigint[])
 LANGUAGE plpgsql
 SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_bitmapscan = off
 SET jit = off SET lock_timeout = '5s' AS $$
@@ -84,8 +94,10 @@ DECLARE
   kept   bigint[];
   held   bigint[];
 BEGIN
-  free := ARRAY(SELECT s.seq FROM unnest(of_seqs, fences) c (seq, fence) JOIN {schema}.delivery_state s ON s.seq = c.seq
-                WHERE s.fence = c.fence AND s.disposition + 0 = 1 AND s.leased_by = by_worker
+  free := ARRAY(SELECT s.seq FROM unnest(of_seqs, fences, starts) c (seq, fence, started_at)
+                JOIN {schema}.delivery_state s ON s.seq = c.seq
+                WHERE s.fence = c.fence AND s.started_at = coalesce(c.started_at, s.started_at)
+                  AND s.disposition + 0 = 1 AND s.leased_by = by_worker
                 ORDER BY s.seq FOR UPDATE OF s SKIP LOCKED);
   now_us := {schema}.clock_us();
   WITH longer AS (
@@ -97,8 +109,10 @@ BEGIN
   )
   SELECT coalesce(array_agg(l.seq), '{}') INTO kept FROM longer l;
   UPDATE {schema}.worker w SET seen_at = now_us WHERE w.worker = by_worker;
-  held := ARRAY(SELECT s.seq FROM unnest(of_seqs, fences) c (seq, fence) JOIN {schema}.delivery_state s ON s.seq = c.seq
-                WHERE cardinality(kept) < cardinality(of_seqs) AND s.fence = c.fence AND s.disposition + 0 = 1
+  held := ARRAY(SELECT s.seq FROM unnest(of_seqs, fences, starts) c (seq, fence, started_at)
+                JOIN {schema}.delivery_state s ON s.seq = c.seq
+                WHERE cardinality(kept) < cardinality(of_seqs) AND s.fence = c.fence
+                  AND s.started_at = coalesce(c.started_at, s.started_at) AND s.disposition + 0 = 1
                   AND s.leased_by = by_worker AND s.seq <> ALL (free));
   lost := ARRAY(SELECT c.seq FROM unnest(of_seqs) c (seq) WHERE c.seq <> ALL (kept) AND c.seq <> ALL (held));
   untouched := ARRAY(SELECT c.seq FROM unnest(of_seqs) c (seq) WHERE c.seq <> ALL (kept) AND c.seq = ANY (held));
@@ -108,7 +122,7 @@ $$;
 -- Record successes whose leases are still valid: finish each delivery and insert its attempt. of_seqs must be sorted to
 -- avoid deadlocks. Return the seqs recorded. The caller records the others one by one, and does so for the whole batch
 -- after a lock timeout.
-CREATE OR REPLACE FUNCTION {schema}.close_1(by_worker int, of_seqs bigint[], fences bigint[], generations int[],
+CREATE OR REPLACE FUNCTION {schema}.close_2(by_worker int, of_seqs bigint[], fences bigint[], generations int[],
                                             numbers int[], starts bigint[], put_off int[], durations bigint[],
                                             as_outcome text, as_category text, as_status int, as_flags int,
                                             as_disposition int)
@@ -126,7 +140,8 @@ BEGIN
     FROM unnest(of_seqs, fences, generations, numbers, starts, put_off, durations)
          c (seq, fence, generation, number, started_at, deferrals, duration)
     -- disposition + 0 stops the planner from preferring the index of live rows to the primary key.
-    WHERE s.seq = c.seq AND s.fence = c.fence AND s.disposition + 0 = 1 AND s.leased_until > now_us
+    WHERE s.seq = c.seq AND s.fence = c.fence AND s.started_at = c.started_at AND s.disposition + 0 = 1
+      AND s.leased_until > now_us
     RETURNING c.seq, c.fence, c.generation, c.number, c.started_at, c.deferrals, c.duration
   ), recorded AS (
     INSERT INTO {schema}.attempt (seq, fence, started_at, ended_at, duration, generation, number, worker, status,

@@ -1,4 +1,4 @@
--- Compatibility wrappers for 0.2.0 workers and producers. A later breaking migration drops them.
+-- Compatibility wrappers for the workers and producers of earlier releases. A later breaking migration drops them.
 
 -- 0.2.0 cannot handle a refused result, so queue depth limits are not enforced.
 CREATE OR REPLACE FUNCTION {schema}.accept_1(env text, kinds text, kind int[], calls int[], keys text, ids bytea,
@@ -72,5 +72,33 @@ $$;
 CREATE OR REPLACE FUNCTION {schema}.extend_1(by_worker int, of_seqs bigint[], fences bigint[], lease_us bigint,
                                              OUT lost bigint[], OUT untouched bigint[])
 LANGUAGE sql AS $$
-  SELECT e.lost, e.untouched FROM {schema}.extend_2(by_worker, of_seqs, fences, lease_us) e
+  SELECT e.lost, e.untouched FROM {schema}.extend_3(by_worker, of_seqs, fences, NULL, lease_us) e
+$$;
+
+CREATE OR REPLACE FUNCTION {schema}.extend_2(by_worker int, of_seqs bigint[], fences bigint[], lease_us bigint,
+                                             OUT lost bigint[], OUT untouched bigint[])
+LANGUAGE sql AS $$
+  SELECT e.lost, e.untouched FROM {schema}.extend_3(by_worker, of_seqs, fences, NULL, lease_us) e
+$$;
+
+CREATE OR REPLACE FUNCTION {schema}.close_1(by_worker int, of_seqs bigint[], fences bigint[], generations int[],
+                                            numbers int[], starts bigint[], put_off int[], durations bigint[],
+                                            as_outcome text, as_category text, as_status int, as_flags int,
+                                            as_disposition int)
+RETURNS bigint[] LANGUAGE sql AS $$
+  SELECT {schema}.close_2(by_worker, of_seqs, fences, generations, numbers, starts, put_off, durations, as_outcome,
+                          as_category, as_status, as_flags, as_disposition)
+$$;
+
+CREATE OR REPLACE FUNCTION {schema}.close_failures_1(by_worker int, of_seqs bigint[], fences bigint[], starts bigint[],
+                                                     put_off int[], durations bigint[], delays bigint[], excerpts json,
+                                                     messages json, as_outcome text, as_category text, as_status int,
+                                                     as_retry_after bigint, as_flags int, as_location text,
+                                                     as_ambiguous int, as_cause text, as_policy bigint,
+                                                     OUT done bigint[], OUT now_us bigint)
+LANGUAGE sql AS $$
+  SELECT f.done, f.now_us
+  FROM {schema}.close_failures_2(by_worker, of_seqs, fences, starts, put_off, durations, delays, excerpts, messages,
+                                 as_outcome, as_category, as_status, as_retry_after, as_flags, as_location,
+                                 as_ambiguous, as_cause, as_policy) f
 $$;

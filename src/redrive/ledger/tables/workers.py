@@ -1,0 +1,53 @@
+"""Worker registrations. All functions run in the caller's transaction."""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+from collections.abc import Iterable
+
+from redrive.domain.ports import Grant, Unregistered, WorkerId
+from redrive.ledger.statements import sql
+from redrive.ledger.tables import idempotent_handlers
+from redrive.ledger.tx import Tx
+
+
+def register(
+    tx: Tx,
+    now: int,
+    name: str,
+    routes: Iterable[tuple[str, int]],
+    grants: Iterable[Grant],
+    slots: int,
+    app_version: str | None,
+) -> WorkerId:
+    """Register a worker of this process. See :meth:`redrive.domain.ports.WorkLedger.register_worker`."""
+    from redrive import __version__
+
+    row = (name, socket.gethostname(), os.getpid(), __version__, json.dumps(sorted(routes)), now, slots, app_version)
+    number: int = tx.rows(sql("worker_insert"), row)[0][0]
+    idempotent_handlers.declare(tx, number, grants)
+    return WorkerId.of(number, name)
+
+
+def name_of(worker: int) -> str | None:
+    """Return the name that the worker's row must have, or None for a plain number, which is not checked."""
+    return worker.name if isinstance(worker, WorkerId) else None
+
+
+def require_registered(tx: Tx, worker: int) -> None:
+    """Raise :class:`Unregistered` if the worker's number is unused or belongs to another worker."""
+    if not _is_registered(tx, worker):
+        raise Unregistered
+
+
+def retire(tx: Tx, now: int, worker: int) -> None:
+    """Mark a worker as stopped, unless its number now belongs to another worker."""
+    if _is_registered(tx, worker):
+        tx.run(sql("worker_stopped"), (worker, now))
+
+
+def _is_registered(tx: Tx, worker: int) -> bool:
+    name = name_of(worker)
+    return name is None or tx.rows(sql("worker_name"), (worker,)) == [(name,)]
