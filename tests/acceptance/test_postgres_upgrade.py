@@ -136,9 +136,10 @@ def test_an_earlier_releases_ledger_becomes_what_a_new_one_is(
     filled = old.script(FILL)
     assert filled.returncode == -signal.SIGKILL, filled.stderr
     pending = [step.label for step in opening.pending(database).todo]
+    failed = {finding.check for finding in opening.look(database, "development") if finding.state == "failed"}
     if not pending:
         assert look(database) == (dict.fromkeys(DISPOSITIONS, 1), {"schema": "ok"})
-    elif pending == ["functions"]:
+    elif pending == ["functions"] and "functions" not in failed:  # only their bodies have changed
         assert look(database) == (dict.fromkeys(DISPOSITIONS, 1), {"schema": "ok", "functions": "warning"})
     else:
         with pytest.raises(LedgerVersion, match="this release needs"):

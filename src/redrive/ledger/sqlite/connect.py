@@ -125,7 +125,7 @@ class FileIdentity:
     """The file that a path named when the ledger was opened. Open connections keep using it after it is replaced."""
 
     def __init__(self, path: Path) -> None:
-        self._path = path.absolute()
+        self._path = str(path.absolute())
         self._inode = self._current()
 
     def check(self) -> None:
@@ -139,7 +139,7 @@ class FileIdentity:
 
     def _current(self) -> int | None:
         try:
-            return self._path.stat().st_ino
+            return os.stat(self._path).st_ino  # noqa: PTH116 - Path.stat is slower
         except OSError:
             return None
 
