@@ -114,6 +114,8 @@ def test_every_job_accepted_after_a_failover_runs(
         until(lambda: len(app.operations.workers()) == (2 if registration == "kept" else 1))
         workers.close()
         assert states(app, charges) == {"delivered": JOBS}
+        categories = {attempt.category for delivery in charges for attempt in app.operations.attempts(delivery)}
+        assert "worker_lost" not in categories
         assert app.operations.verify().ok
         assert set(runs(tmp_path, "started").values()) == {1}
         if kind == "synchronous":

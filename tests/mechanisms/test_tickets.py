@@ -240,7 +240,7 @@ def test_a_dormant_worker_skips_heartbeats_only_while_it_has_no_leases(monkeypat
     heart = heartbeat.Heartbeat(lambda _: beats.append(now) or Extended(set()), lambda: held, 30, dormant=lambda: True)
     for now in range(10, 90, 10):
         if now == 70:
-            held.append(SimpleNamespace(seq=1, fence=1))
+            held.append(SimpleNamespace(key=(1, 1, 0)))
         heart.turn()
     assert beats == [30, 60, 70, 80]
 
