@@ -24,7 +24,10 @@ from redrive.domain.identity import to_text
 from redrive.domain.outcome import INTERRUPTED
 from redrive.domain.ports import Unregistered, Wants
 from redrive.domain.results import JobProgress, encode_result
-from redrive.errors import LedgerVersion
+from redrive.errors import Conflict, LedgerVersion
+from redrive.ledger.queries.filters import DeadFilter, DeliveryFilter
+from redrive.recovery import bulk
+from redrive.recovery.preview import Selection
 from redrive.runtime.job_control import LedgerJobControl
 from redrive.runtime.job_ledger import Effects
 from redrive.runtime.job_process import _WorkersLease
@@ -286,3 +289,41 @@ def test_replacing_the_sqlite_file_stops_workers_and_producers(tmp_path: Path) -
             asyncio.run(main())
         with pytest.raises(LedgerVersion):
             app.enqueue("job", key=1, policy=Policy(), allow_unknown=True)
+
+
+def test_a_preview_from_before_a_restore_changes_no_other_dead_letter(ledger: Rewindable) -> None:
+    with Redrive(ledger.url) as app:
+        worker = asyncio.run(app.ledger.register_worker("wrk_1", ROUTES))
+
+        def dead_letter(key: str) -> None:
+            asyncio.run(app.ledger.close_attempts(worker, [Closing.of(claim(app, worker, key), PERMANENT, 0.5, 1)]))
+
+        ledger.mark()
+        dead_letter("lost")
+        selection = Selection(DeadFilter(handler="job"))
+        survey, seen = app.plans.look(selection), app.letters.look(selection)
+        ledger.rewind()
+        dead_letter("new")
+        assert app.letters.look(selection).numbers == seen.numbers
+        assert app.letters.discard(selection, reason="test", seen=seen) == 0
+        with pytest.raises(Conflict):
+            app.plans.create(selection, reason="test", seen=survey, start=True)
+        assert app.releases.going_out() == []
+
+
+@pytest.mark.parametrize("by", ["filter", "id"])
+def test_a_bulk_cancellation_across_a_restore_cancels_no_other_delivery(ledger, monkeypatch, by) -> None:
+    with Redrive(ledger.url) as app:
+        enqueue = partial(app.enqueue, "job", policy=Policy(), allow_unknown=True)
+        ledger.mark()
+        lost, select = enqueue(key="lost", tenant="acme"), bulk.batches
+
+        def select_then_restore(*arguments):
+            batches = list(select(*arguments))
+            ledger.rewind()
+            enqueue(key="new", tenant="zenith")
+            return batches
+
+        monkeypatch.setattr(bulk, "batches", select_then_restore)
+        app.bulk.cancel(DeliveryFilter(tenant="acme") if by == "filter" else [lost.delivery_id], reason="test")
+        assert [view.disposition for view in app.operations.search().items] == ["waiting"]

@@ -26,8 +26,11 @@ LOCAL_ONLY = {
 """Operations that need direct database access."""
 RESOLVED_BY_THE_SERVER = {f"operations.naming.{name}" for name in ("meant", "unknown", "labels", "destination_key")}
 """The client leaves names as they are, because the server resolves them in the request that uses them."""
-NOT_COMPARED = {"number", "numbers", "credentials", "duration_us", "took_us"}
-"""Values that the API omits, and measured times."""
+
+
+def omitted(record):
+    """Return the fields that the API omits, and those with measured times."""
+    return {"number", "credentials", "duration_us", "took_us", *(["numbers", "deliveries"] * ("numbers" in record))}
 
 
 def parameters(function):
@@ -74,7 +77,7 @@ def comparable(world, error, output):
         return next(kind for kind in type(error).__mro__ if kind.__module__ == "redrive.errors")
     output = anonymous(anonymous(output, world.own), world.other).replace(world.settings.url.removesuffix("/hooks"), "")
     output = re.sub(r"\b[a-z]{3}_[0-9a-z]{26}(\.[0-9a-f]{16})?\b|\b[0-9a-f]{12,64}\b", "0", output)
-    return json.loads(output, object_hook=lambda record: {key: record[key] for key in record.keys() - NOT_COMPARED})
+    return json.loads(output, object_hook=lambda record: {key: record[key] for key in record.keys() - omitted(record)})
 
 
 @pytest.mark.parametrize("tenants", [None, ["acme"]], ids=["unrestricted", "restricted"])

@@ -144,11 +144,13 @@ class _Run:
         if isinstance(filters := self._deliveries, DeliveryFilter):
             self._deliveries = ledger.read_sync(lambda tx: lookup.narrow(tx, actor, filters))
         self._actor, self._rate, self._reason = actor, rate, reason
-        self._next_slot_ns = 0
+        self._next_slot_ns = self._as_of = 0
+        self._ids = None if isinstance(self._deliveries, DeliveryFilter) else set(self._deliveries)
 
     def report(self, seen: BulkReport | None = None) -> BulkReport:
         """Process every batch and return the totals."""
         as_of = seen.selected_at if seen else self._ledger.read_sync(lambda tx: ledger_now(tx, self._ledger.estimate()))
+        self._as_of = as_of
         destinations, skipped, breakers, sample = Counter[str](), Counter[str](), set[str](), list[str]()
         tenants, running, last_attempt = Counter[str](), 0, 0
         # Reading every attempt is slow, and only informs the decision to retry.
@@ -237,7 +239,7 @@ class _Run:
                 )
 
     def _decide(self, tx: Tx, now: int, seqs: Sequence[int]) -> _Batch:
-        rows = load(tx, seqs, self._actor)
+        rows = [row for row in load(tx, seqs, self._actor) if self._was_selected(row)]
         batch = _Batch(max(self._next_slot_ns, now * 1000))
         if sees_all(self._actor):
             batch.skipped["finished"] = len(seqs) - len(rows)  # deleted by ledger retention
@@ -255,6 +257,10 @@ class _Run:
             else:
                 batch.changed.append(row)
         return batch
+
+    def _was_selected(self, row: Candidate) -> bool:
+        """Return whether a seq still belongs to the selected delivery. A failover can give it to a newer one."""
+        return row.accepted_at <= self._as_of if self._ids is None else row.id in self._ids
 
     def _schedule(
         self, batch: _Batch, row: Candidate, scopes: Sequence[gates.GateView], now: int, rate: Rate

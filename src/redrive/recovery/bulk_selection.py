@@ -46,6 +46,7 @@ class Candidate(NamedTuple):
     """Whether a failure or deferral set ``available_at``. Otherwise the producer chose that time."""
     retry_after_until: int
     """End of the delay that the last attempt's receiver or handler requested, or 0."""
+    accepted_at: int
 
     @property
     def id(self) -> str:

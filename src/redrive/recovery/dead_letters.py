@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import zip_longest
 from typing import Any, Final
 
 from redrive.access.declaration import BY_EVENT_TYPE, operation
@@ -55,6 +56,8 @@ class Seen:
     """The user whose approval of exactly these dead letters is still valid."""
     tenants: Mapping[str, int] = field(default_factory=dict, hash=False)
     """``count`` by tenant."""
+    deliveries: tuple[str, ...] = field(default=(), repr=False)
+    """The delivery ID for each of ``numbers``. The REST API does not return them."""
 
 
 class Letters:
@@ -156,12 +159,20 @@ class Letters:
         target = named[0] if len(named) == 1 else "dead letters"
         current = self.look(selection, actor=actor)
         self._check_approval(seen or current, actor)
-        found = current.numbers
+        # A failover can give a number to another dead letter, so each number is paired with its delivery ID.
+        letters = set(zip(current.numbers, current.deliveries, strict=True))
         if seen is not None:
-            found = tuple(sorted(set(seen.numbers).intersection(found)))
+            previewed = dict(zip_longest(seen.numbers, seen.deliveries))
+            letters = {(number, its_id) for number, its_id in letters if previewed.get(number, "") in (its_id, None)}
+        found = sorted(number for number, _ in letters)
 
         def close(tx: Tx, now: int, part: Sequence[int]) -> int:
-            count = close_letters(tx, part, (kind, now, None, str(actor), reason))
+            same = [
+                row.letter
+                for row in lock_letters(tx, part)
+                if (row.letter, to_text("dlv", bytes(row.delivery_id))) in letters
+            ]
+            count = close_letters(tx, same, (kind, now, None, str(actor), reason))
             if count:
                 after = json.dumps({"dead_letters": count, "asked": selection.as_dict()})
                 append_audit(tx, now, actor, f"dead.{kind}", target, reason, None, after)
@@ -259,7 +270,14 @@ def _preview(tx: Tx, selection: Selection, actor: str) -> Seen:
         )
     if not found:
         check_names(tx, selection, actor)
-    return Seen(len(found), digest_of(named), tuple(found.values()), tenants=dict(tenants.most_common()))
+    delivery_ids = tuple(delivery_id for delivery_id, _, _ in named)
+    return Seen(
+        len(found),
+        digest_of(named),
+        tuple(found.values()),
+        tenants=dict(tenants.most_common()),
+        deliveries=delivery_ids,
+    )
 
 
 def close_letters(tx: Tx, letters: Sequence[int], entry: tuple[object, ...]) -> int:

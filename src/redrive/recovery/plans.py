@@ -32,7 +32,7 @@ from redrive.ledger.tables.redrives import LetterStanding, RedriveView
 from redrive.ledger.tx import Row, Tx
 from redrive.recovery import resend, rules
 from redrive.recovery.access import check_mended, check_person
-from redrive.recovery.preview import Selection, Survey, check_names, in_scope, survey
+from redrive.recovery.preview import Selection, Survey, check_names, digest_of, in_scope, survey
 from redrive.recovery.resend import Resend, ResendSurvey
 
 RATE: Final = Rate(10, 1_000_000)
@@ -495,9 +495,30 @@ def _invalid_cursor() -> InvalidInput:
 
 def begin_release(tx: Tx, now: int, view: RedriveView, actor: str) -> None:
     """Mark a plan as started, so that any process can advance it."""
+    if not _matches_digest(tx, view):  # after a failover, a preview's numbers can belong to other dead letters
+        raise Conflict(
+            "the plan's items do not match its digest", param="id", hint="reject the plan and create a new one"
+        )
     tx.run(sql("redrive_start"), (view.number, now, str(actor)))
     after = audit_facts(digest=view.digest, rate=view.pace)
     append_audit(tx, now, actor, "redrive.start", view.id, view.reason, None, after)
+
+
+def _matches_digest(tx: Tx, view: RedriveView) -> bool:
+    """Return whether the plan's items still match its digest.
+
+    Return True if ledger retention has deleted an item, since the digest cannot be recomputed. This is safe because
+    triggers prevent changes to items, and the missing item is skipped.
+    """
+    if view.is_resend:
+        return resend.digest(copy for copy, _ in resends.planned(tx, view)) == view.digest
+    letters: list[tuple[str, int, bool]] = []
+    for items in redrives.planned_items(tx, view.number, 10_000):
+        for item in items:
+            if item.delivery_id is None or item.generation is None:
+                return True
+            letters.append((to_text("dlv", bytes(item.delivery_id)), item.generation, bool(item.in_doubt)))
+    return digest_of(letters[::-1]) == view.digest
 
 
 def why_not_again(standing: LetterStanding | None) -> str | None:

@@ -18,7 +18,6 @@ from redrive.access import lookup
 from redrive.access.declaration import BY_EVENT_TYPE, get, operation, post
 from redrive.domain.actor import Role, tenants_of
 from redrive.domain.gates import Rate
-from redrive.domain.identity import to_text
 from redrive.domain.release import Progress, State
 from redrive.domain.values import check_label, check_reason
 from redrive.errors import Conflict, Forbidden, LedgerBusy, NotFound
@@ -26,17 +25,15 @@ from redrive.ledger.base import Ledger
 from redrive.ledger.lifecycle import halt as halting
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql, steady
-from redrive.ledger.tables import redrives, resends
+from redrive.ledger.tables import redrives
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.times import utc
 from redrive.ledger.tx import Tx
-from redrive.recovery import resend
 from redrive.recovery.access import check_mended, check_person
 from redrive.recovery.evidence import unmended
 from redrive.recovery.obstacles import Obstacle, Scanner, describe
 from redrive.recovery.plans import audit_facts, begin_release
-from redrive.recovery.preview import digest_of
 from redrive.recovery.steps import LOOK_S, Stepped, halt, set_state, step, take_back
 
 _LOCKED_S: Final = 1.0
@@ -97,10 +94,6 @@ class Releases:
                     f"replaying {view.selected:,} deliveries requires a second person's approval",
                     param="id",
                     hint=f"have another person run: redrive plan approve {view.id} --reason ...",
-                )
-            if not _matches_digest(tx, view):
-                raise Conflict(
-                    "the plan's items do not match its digest", param="id", hint="reject the plan and create a new one"
                 )
             begin_release(tx, now, view, actor)
             return redrives.found(tx, redrive_id)
@@ -427,20 +420,3 @@ class Releases:
 
     def _step(self, redrive_id: str) -> Stepped:
         return self._ledger.transact_sync(lambda tx, now: step(tx, now, redrive_id, self._scanner), "operator")
-
-
-def _matches_digest(tx: Tx, view: RedriveView) -> bool:
-    """Return whether the plan's items still match its digest.
-
-    Return True if ledger retention has deleted an item, since the digest cannot be recomputed. This is safe because
-    triggers prevent changes to items, and the missing item is skipped.
-    """
-    if view.is_resend:
-        return resend.digest(copy for copy, _ in resends.planned(tx, view)) == view.digest
-    letters: list[tuple[str, int, bool]] = []
-    for items in redrives.planned_items(tx, view.number, 10_000):
-        for item in items:
-            if item.delivery_id is None or item.generation is None:
-                return True
-            letters.append((to_text("dlv", bytes(item.delivery_id)), item.generation, bool(item.in_doubt)))
-    return digest_of(letters[::-1]) == view.digest
