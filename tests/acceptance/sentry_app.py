@@ -1,9 +1,10 @@
-"""Runs failing jobs with the Sentry SDK's default integrations, and prints the events. The SDK patches its process."""
+"""Runs failing jobs with the Sentry SDK's default integrations, and saves the events. The SDK patches its process."""
 
 import asyncio
 import json
 import logging
 import sys
+from pathlib import Path
 
 import sentry_sdk
 
@@ -56,4 +57,5 @@ with app:
     for key, name in enumerate(["sync", "async", "async", "expected", "unconfirmed"]):
         app.enqueue(name, {"card": input()}, key=key)
     app.run(until_idle=True)
-print(json.dumps({"version": sentry_sdk.VERSION, "events": events}))
+# Not to stdout: closing uvloop interrupts a blocked write to a pipe, and with PYTHONUNBUFFERED Python drops the rest.
+Path("events.json").write_text(json.dumps({"version": sentry_sdk.VERSION, "events": events}))

@@ -22,14 +22,16 @@ def capture(request, tmp_path_factory):
         subprocess.run([*install, f"sentry-sdk=={request.param}"], check=True, timeout=300)
 
     def run(**options):
-        output = subprocess.check_output(
+        folder = tmp_path_factory.mktemp("ledger")
+        subprocess.run(
             [sys.executable, "-P", Path(__file__).with_name("sentry_app.py"), json.dumps(options)],
             input=f"{CARD}\n".encode() * 5,
-            cwd=tmp_path_factory.mktemp("ledger"),
+            cwd=folder,
             env=environment(PYTHONPATH=f"{packages}:{environment()['PYTHONPATH']}"),
             timeout=120,
+            check=True,
         )
-        result = json.loads(output)
+        result = json.loads((folder / "events.json").read_text())
         assert result["version"].startswith(request.param)
         return result["events"]
 
