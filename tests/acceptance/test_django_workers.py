@@ -23,12 +23,14 @@ from tests.acceptance.cli_rig import until
 from tests.acceptance.pages import ROOT
 from tests.acceptance.test_django import Project
 from tests.acceptance.test_django import django6 as django6
+from tests.services.postgres import PostgresServer
 
 from redrive import Redrive
 
 SHORT_LEASE = ("--lease", "2s", "--reap", "0.1s")
 IN_WORKER = ["django_sync", "django_async", "typed_sync", "typed_async", "plain_sync", "plain_async"]
 EVERY_KIND = [*IN_WORKER, "django_isolated", "typed_isolated"]
+DJANGO_TASKS = ["django_sync", "django_async", "django_isolated"]
 
 
 class Site:
@@ -189,6 +191,8 @@ def test_a_task_that_fails_is_not_retried(site: Site) -> None:
     for failure in ("retry", "unknown", "cancelled", "snooze"):
         site.enqueue(f"django_async {failure}", failure=failure)
     site.enqueue("django_isolated kill", failure="kill")
+    for failure in ("statement timeout", "deadlock", "closed cursor"):
+        site.enqueue(f"django_sync {failure}", failure=failure)
     site.start_worker()
 
     site.settle()
@@ -204,6 +208,62 @@ def test_a_task_that_fails_is_not_retried(site: Site) -> None:
     assert (is_last["django_sync"], is_last["django_isolated"]) == ([True], [True])
     assert is_last["django_retrying"] == [False, False, True]
     site.verify()
+
+
+@pytest.mark.promise("django-interrupted-tasks")
+def test_tasks_survive_a_connection_that_closes_while_they_run(site: Site) -> None:
+    site.enqueue(*DJANGO_TASKS, "django_once", "django_holding", until="closed", failure="write")
+    site.start_worker()
+    until(lambda: len(site.count("started")) == len(site.jobs))
+    site.django_backends("pg_terminate_backend(pid, 10000)")
+    site.release("closed")
+
+    site.settle()
+    assert site.dead_letters() == {"django_once": ("attempts_exhausted", True), "django_holding": ("ambiguous", True)}
+    assert site.attempts("django_once") == ["handler_error"]
+    assert site.count("finished") == site.count("SUCCESSFUL") == Counter(DJANGO_TASKS)
+    assert until(lambda: len(failed := site.count("FAILED")) >= 2 and failed).keys() == site.dead_letters().keys()
+    assert site.task_results(*DJANGO_TASKS[:2]) == [["SUCCESSFUL", 2, 1]] * 2
+    for name in DJANGO_TASKS:
+        assert site.attempts(name) == ["connection_lost", "ok"]
+        assert any(site.jobs[name] in line and "shop.probes.django_" in line for line in site.log.splitlines())
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("outage", ["stopped", "read-only", "pool timeout"])
+def test_tasks_survive_a_database_that_is_unavailable_when_they_start(
+    site: Site, own_postgres: PostgresServer, outage: str
+) -> None:
+    # The ledger stays on the first server, so that the worker can start tasks during the outage.
+    database = {**site.project.database, "NAME": "postgres", "OPTIONS": {"host": "127.0.0.1", "user": "postgres"}}
+    database["OPTIONS"]["port"] = own_postgres.port
+    if outage == "pool timeout":
+        database["OPTIONS"]["pool"] = {"timeout": 2}
+    with (site.project.folder / "shop/settings.py").open("a") as settings:
+        settings.write(f"DATABASES = {{'ledger': DATABASES['default'], 'default': {database!r}}}")
+    site.project.settings["DATABASE"] = "ledger"
+    site.enqueue(*DJANGO_TASKS, failure="write")
+    if outage == "read-only":
+        own_postgres.read_only(True)
+    else:
+        own_postgres.stop()
+    site.start_worker()
+    until(lambda: all(map(site.attempts, DJANGO_TASKS)))
+    if outage == "read-only":
+        own_postgres.read_only(False)
+    else:
+        own_postgres.start_again()
+
+    assert site.settle() == dict.fromkeys(DJANGO_TASKS, "delivered")
+    assert [set(site.attempts(name)) for name in DJANGO_TASKS] == [{"connection_lost", "ok"}] * 3
+    assert (site.count("finished"), site.count("FAILED")) == (Counter(DJANGO_TASKS), {})
+    site.verify()
+
+
+@pytest.mark.full
+def test_a_lasting_outage_exhausts_the_budget_and_is_reported_once(site: Site) -> None:
+    site.project.test("suites.outages")
+    assert site.count("FAILED") == {"disconnects": 1}
 
 
 @pytest.mark.full

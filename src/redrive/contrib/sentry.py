@@ -50,8 +50,10 @@ class _JobReporter:
             try:
                 yield
             except (Exception, SystemExit) as exc:
-                expected = (Signal, self.app.job_handlers[context.handler].mapped_exceptions)
-                if not isinstance(exc, expected) and (self.report_retries or context.attempt >= context.max_attempts):
+                job = self.app.job_handlers[context.handler]
+                max_attempts = job.policy.max_attempts if job.is_interrupted(context, exc) else context.max_attempts
+                is_expected = isinstance(exc, (Signal, job.mapped_exceptions))
+                if not is_expected and (self.report_retries or context.attempt >= max_attempts):
                     sentry_sdk.capture_exception(exc)
                 raise
 

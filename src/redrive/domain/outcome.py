@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from redrive.domain.results import EncodedResult
+from redrive.domain.units import SECOND
 
 
 class OutcomeKind(enum.StrEnum):
@@ -64,7 +65,7 @@ class Category(enum.StrEnum):
     TIMEOUT_SENT = "timeout_sent"
     """The attempt timed out after the request was sent. The receiver may have processed it."""
     CONNECTION_LOST = "connection_lost"
-    """The connection broke after the request was sent. The receiver may have processed it."""
+    """The connection broke after the request was sent, or a Django task lost its database. The outcome is unknown."""
     BAD_RESPONSE = "bad_response"
     """The response was malformed, or its status was neither an acknowledgement nor a known failure."""
     # A response arrived.
@@ -201,6 +202,8 @@ SUCCESS: Final = (OutcomeKind.DELIVERED, OutcomeKind.NO_OP)
 UNCHARGED: Final = (OutcomeKind.INTERRUPTED, OutcomeKind.DEFERRED)
 """Outcome kinds that are valid only for attempts that never started."""
 _FAILURES = (OutcomeKind.RETRYABLE, OutcomeKind.PERMANENT, OutcomeKind.UNKNOWN)
+_OUTAGE_DELAYS_S: Final = (5, 20, 80, 320)
+"""Delays that are short after one closed connection, but together outlast a failover."""
 
 
 def ruled_out(outcome: Outcome) -> Outcome:
@@ -215,8 +218,19 @@ def ruled_out(outcome: Outcome) -> Outcome:
     return replace(outcome, flags=outcome.flags | Flag.RULED_OUT) if outcome.kind in _FAILURES else outcome
 
 
+def database_outage(attempt: int) -> Outcome:
+    """Return the outcome of an attempt that lost its database. It is unknown because a commit may have succeeded."""
+    delay_s = _OUTAGE_DELAYS_S[min(attempt, len(_OUTAGE_DELAYS_S)) - 1]
+    return Outcome(OutcomeKind.UNKNOWN, Category.CONNECTION_LOST, retry_after_us=delay_s * SECOND)
+
+
 def without_retry(outcome: Outcome) -> Outcome:
-    """Mark a failure so that it ends the delivery as if its attempts were exhausted. A snooze is not a failure."""
+    """Mark a failure so that it ends the delivery as if its attempts were exhausted.
+
+    A snooze and a database outage are not failures.
+    """
+    if outcome.category is Category.CONNECTION_LOST:
+        return outcome
     is_retried = outcome.kind in (OutcomeKind.RETRYABLE, OutcomeKind.UNKNOWN) and not outcome.flags & Flag.TOLD_TO_WAIT
     return replace(outcome, flags=outcome.flags | Flag.FINAL) if is_retried else outcome
 

@@ -27,6 +27,7 @@ from redrive.domain.outcome import (
     Category,
     Outcome,
     OutcomeKind,
+    database_outage,
     ruled_out,
     without_retry,
 )
@@ -128,6 +129,8 @@ class JobHandler:
         """Converts a return value to plain JSON types. Set for typed tasks."""
         self.no_retry_policy: int | None = None
         """The version of a policy whose attempts serve only to replace lost ones. Set for Django's tasks."""
+        self.is_outage: Callable[[BaseException], bool] = lambda exc: False
+        """Recognizes the exceptions that ``no_retry_policy`` treats as a lost attempt."""
         self._control = control
         self._store_error_message = store_error_message
         self._package = package_of(function)
@@ -329,7 +332,12 @@ class JobHandler:
                 self._tell(logging.WARNING, context, "raised", exc)
         elif isinstance(exc, Permanent) and exc.reason:
             self._tell(logging.WARNING, context, f"gave up: {exc.reason}")
-        return self._with_details(outcome_of(signal), exc)
+        is_interrupted = self.is_interrupted(context, exc)
+        return self._with_details(database_outage(context.attempt) if is_interrupted else outcome_of(signal), exc)
+
+    def is_interrupted(self, context: Context, exc: BaseException) -> bool:
+        """Return whether ``exc`` allows another attempt although the job's policy does not retry failures."""
+        return context._lease.policy_version == self.no_retry_policy and self.is_outage(exc)
 
     def _with_details(self, outcome: Outcome, exc: BaseException) -> Outcome:
         """Add the exception's class and, for a failure, its location and optional message."""

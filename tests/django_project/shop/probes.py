@@ -8,8 +8,10 @@ import time
 from pathlib import Path
 
 from asgiref.sync import sync_to_async
-from django.db import connection
+from django.db import connection, transaction
+from django.dispatch import receiver
 from django.tasks import task
+from django.tasks.signals import task_finished
 
 from redrive import UNIQUE, Retry, Snooze, Unknown, current_context
 from redrive.contrib.django import app
@@ -17,6 +19,12 @@ from redrive.contrib.django import app
 FOLDER = Path(__file__).parents[1]
 EFFECTS = FOLDER / "effects.jsonl"
 FAILURES = {"error": KeyError, "retry": Retry, "unknown": Unknown, "cancelled": asyncio.CancelledError}
+STATEMENTS = {
+    "write": "CREATE TEMPORARY TABLE probe (id int) ON COMMIT DROP",
+    "disconnect": "SELECT pg_terminate_backend(pg_backend_pid())",
+    "statement timeout": "SET LOCAL statement_timeout = 1; SELECT pg_sleep(60)",
+    "deadlock": "DO $$ BEGIN RAISE deadlock_detected; END $$",
+}
 
 
 def record(name, event, **details):
@@ -46,6 +54,13 @@ def finish(name, failure):
     elif failure == "snooze":
         if current_context().fence == 1:
             raise Snooze("1s")
+    elif failure == "closed cursor":
+        with connection.cursor() as cursor:
+            pass
+        cursor.execute("SELECT 1")
+    elif failure in STATEMENTS:
+        with transaction.atomic(), connection.cursor() as cursor:
+            cursor.execute(STATEMENTS[failure])
     elif failure:
         raise FAILURES[failure]
     record(name, "finished")
@@ -63,7 +78,15 @@ async def work_async(name, until=None, failure=None):
     await sync_to_async(query)(name)
     while is_waiting(until):
         await asyncio.sleep(0.02)
-    finish(name, failure)
+    if failure in STATEMENTS:
+        await sync_to_async(finish)(name, failure)
+    else:
+        finish(name, failure)
+
+
+@receiver(task_finished)
+def record_status(task_result, **kwargs):
+    record(task_result.kwargs.get("name", ""), task_result.status)
 
 
 @task

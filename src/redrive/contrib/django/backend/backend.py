@@ -20,6 +20,7 @@ from django.utils import timezone
 from redrive.contrib.django.application import app
 from redrive.contrib.django.backend.calls import DECLARED, Call, plain
 from redrive.contrib.django.backend.execution import QueueHandler
+from redrive.contrib.django.backend.interruptions import is_database_outage
 from redrive.contrib.django.backend.results import History, read_call, read_history, task_result
 from redrive.contrib.django.conf import check_keys
 from redrive.contrib.django.discovery import discover_tasks
@@ -31,7 +32,7 @@ from redrive.ledger.tx import Tx
 
 _OPTIONS: Final = ("policy", "timeout", "unknown", "idempotent", "isolate", "store_error_message")
 _DEFAULT_POLICY: Final = Policy(max_attempts=5, factor=1, cap="1s")
-"""Django does not retry tasks, so a reported failure is final. The attempts are for tasks whose worker was lost."""
+"""Django does not retry tasks, so a failure is final. The attempts are for tasks that lose their worker or database."""
 _registering: Final = threading.Lock()
 
 
@@ -130,6 +131,7 @@ def _register(name: str, handler: QueueHandler) -> None:
         job.dump_result = plain
         if "policy" not in handler.options:
             job.no_retry_policy = job.policy.version
+            job.is_outage = is_database_outage
 
 
 @app.hooks.on_dead_letter

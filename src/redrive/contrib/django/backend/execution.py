@@ -7,7 +7,7 @@ import inspect
 import logging
 import math
 import time
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -29,6 +29,10 @@ from redrive.worker.outcomes import instead_of_result
 _LOOKUPS: Final = 20
 _LOOKUP_INTERVAL: Final = "30s"
 """An unknown task is postponed before it is dead-lettered, because a deployment may be replacing the workers."""
+_INTERRUPTIONS: Final[Mapping[str, str]] = {
+    Category.WORKER_LOST: "its worker was lost",
+    Category.CONNECTION_LOST: "its database was unavailable",
+}
 _log = logging.getLogger("redrive.django")
 
 
@@ -78,12 +82,13 @@ class QueueHandler:
                 _log.warning("%s: postponed by %s: %s", context.delivery_id, _LOOKUP_INTERVAL, exc.message)
                 raise Snooze(_LOOKUP_INTERVAL) from None
             raise InvalidArguments(Category.PAYLOAD_INVALID, exc.message) from None
-        if history.attempts and history.attempts[-1].category == Category.WORKER_LOST:
+        if history.attempts and (reason := _INTERRUPTIONS.get(history.attempts[-1].category)):
             _log.warning(
-                "%s: running task %s again (attempt %d) because its worker was lost; its side effects may be repeated",
+                "%s: running task %s again (attempt %d) because %s; its side effects may be repeated",
                 context.delivery_id,
                 call.task,
                 context.attempt,
+                reason,
             )
         return task_result(task, call, context.delivery_id, history)
 
