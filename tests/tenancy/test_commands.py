@@ -9,6 +9,7 @@ from tests.acceptance.cli_rig import ok, run
 from tests.acceptance.test_cli_remote import known
 from tests.tenancy.world import leaks
 
+from redrive import Policy
 from redrive.domain.actor import Role
 from redrive.domain.units import DAY
 
@@ -203,3 +204,42 @@ def test_tune_reads_only_the_selected_tenant(world, cli, monkeypatch):
     monkeypatch.setenv("REDRIVE_LEDGER", world.url)
     assert "zenith" in ok("tune").out
     assert "zenith" not in ok("tune", env={"REDRIVE_TENANT": "acme"}).out
+
+
+def test_the_default_tenant_is_not_an_alias_for_the_tokens_tenant(world, cli, monkeypatch):
+    monkeypatch.setenv("REDRIVE_LEDGER", world.address)
+    monkeypatch.setenv("REDRIVE_TOKEN", world.night.token("ada", Role.OPERATOR, ["acme"]))
+    before = world.snapshot(world.own)
+    refused = run("publish", "order.paid", "{}", "--event-id", "new", "--tenant", "default", "-o", "json")
+    assert refused.error["code"] == "forbidden"
+    assert world.snapshot(world.own) == before
+
+
+def test_why_explains_only_the_selected_tenant(world, cli, monkeypatch):
+    monkeypatch.setenv("REDRIVE_TENANT", "acme")
+    explanation = ok("why", "-o", "json").json
+    assert (explanation["kind"], explanation["target"]) == ("tenant", "acme")
+    for target in ("zenith", "zenith-hook"):
+        error = run("why", target, "-o", "json").error
+        assert error["code"] == "not_found"
+        assert "zenith" not in error["hint"]
+
+
+def test_a_schedule_of_unknown_ownership_is_not_changed_under_a_selected_tenant(world, cli, tmp_path):
+    world.app.schedules.pause("zenith-report", reason="testing")
+    file = tmp_path / "redrive.toml"
+    file.write_text('environment = "test"\ntenant = "acme"\n')
+    assert run("schedule", "resume", "zenith-report", *shlex.split(CHANGE)).code != 0
+    ok("schedule", "resume", "zenith-report", *shlex.split(CHANGE), "--all-tenants")
+
+
+def test_a_tenants_destination_does_not_take_over_a_filter_on_jobs(world, cli):
+    policy = Policy(max_attempts=1, max_age="1d")
+    job = world.app.enqueue("mail", {}, key="welcome", destination="acme-hooks", policy=policy, allow_unknown=True).id
+
+    def listed(*options):
+        return run("delivery", "list", "--destination", "acme-hooks", *options, "-o", "jsonl")
+
+    assert listed().code != 0
+    assert [item["id"] for item in listed("--handler", "mail").lines] == [job]
+    assert {item["destination"] for item in listed("--tenant", "acme").lines} == {world.own.destination}

@@ -68,3 +68,12 @@ def test_previews_name_their_tenants(world, page):
     assert re.search(r"Tenants: (acme, zenith|zenith, acme)", world.night.browser().get(page).text)
     resend = world.night.browser().get("/resends/new", params={"delivery": world.other.delivered})
     assert "Tenant: zenith" in resend.text
+
+
+@pytest.mark.parametrize("path", ["/bulk/cancel", "/bulk/discard", "/redrives/new", "/resends/new"])
+def test_a_change_for_a_forbidden_tenant_is_not_applied_to_the_users_own(world, path):
+    browser, before = world.night.browser("ada", Role.ADMIN, ["acme"]), world.snapshot(world.own)
+    query = {"tenant": "zenith", "event": "order.paid"}
+    assert browser.get(path, params=query).status_code == 403
+    assert browser.post(path.removesuffix("/new"), params=query, data={"reason": "testing"}).status_code == 403
+    assert world.snapshot(world.own) == before

@@ -150,3 +150,26 @@ def test_concurrent_updates_are_not_lost(any_world):
 
         assert [concurrently(any_world, call) for call in (rotate, set_schema, set_threshold)] == [2, 1, 1]
         assert set(refs) <= {secret.ref for secret in app.destinations.get(target).settings.secrets}
+
+
+def test_a_masked_url_stands_only_for_its_own_destination(world):
+    destinations = world.client().destinations
+    own, other = (destinations.get(tenant.destination).settings for tenant in (world.own, world.other))
+    for url in (other.url, f"{own.url}?version=2", f"{own.url}/orders"):
+        with pytest.raises(InvalidInput):
+            destinations.change("acme-hooks", replace(own, url=url), tenant="acme")
+    destinations.change("acme-hooks", replace(own, excerpt=5), tenant="acme")
+    assert world.app.destinations.get(world.own.destination).settings.url == world.settings.url
+
+
+def test_a_token_with_several_tenants_can_publish_to_the_default_tenant(world):
+    world.app.destinations.add("hooks", world.settings)
+    publication = world.client(tenants=["acme", "default"]).publish("order.paid", {}, event_id="new")
+    assert [world.app.operations.show(delivery).tenant for delivery in publication.deliveries] == ["default"]
+
+
+def test_a_string_is_not_accepted_as_a_collection_of_tenants(world):
+    with pytest.raises(InvalidInput):
+        Actor("ada", Role.VIEWER, tenants="acme-eu")
+    with pytest.raises(InvalidInput):
+        world.app.tokens.create("ada", Role.VIEWER, tenants="acme")

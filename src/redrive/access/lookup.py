@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 from redrive.domain.actor import DEFAULT_TENANT, Actor, event_types_of, is_confined, sees, sees_all, tenants_of
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.gates import Gate, GateKind
+from redrive.domain.handlers import WEBHOOK
 from redrive.domain.identity import from_text
 from redrive.errors import Forbidden, InvalidInput, NotFound
 from redrive.ledger.limits import gate_names
@@ -209,12 +210,27 @@ def destination(tx: Tx, actor: str, name: str, tenant: str | None = None) -> Des
     )
 
 
-def destination_key(tx: Tx, actor: str, name: str, tenant: str | None = None) -> str:
-    """Convert a filter's destination to its stored form: a webhook destination's ID, or a job destination's name."""
+def destination_key(tx: Tx, actor: str, name: str, tenant: str | None = None, handler: str | None = None) -> str:
+    """Convert a filter's destination to its stored form: a webhook destination's ID, or a job destination's name.
+
+    Tenants choose their destinations' names, so one of them must not take over a filter on everyone's jobs.
+    """
     if name == NOWHERE:
         return NO_DESTINATION
     row = find_destination(tx, actor, name, tenant) if name else None
-    return name if row is None else row.destination_id
+    if row is None or row.destination_id == name:
+        return name
+    if tenants(actor, tenant) is None and row.tenant != "default" and handler != WEBHOOK:
+        if not gate_names.seen(tx, Gate(GateKind.DESTINATION, name)):
+            return row.destination_id
+        if handler is not None:
+            return name
+        raise InvalidInput(
+            f"{name!r} is both a job destination and a webhook destination of tenant {row.tenant}",
+            param="destination",
+            hint="add --handler for the jobs, or --tenant for the webhooks",
+        )
+    return row.destination_id
 
 
 def _named(tx: Tx, name: str, covered: Collection[str] | None) -> list[DestinationRow]:

@@ -95,7 +95,7 @@ def _tenant(value: Any, where: str, caller: Caller) -> str | None:
 def _owner(value: Any, where: str, caller: Caller) -> str:
     """Return the tenant that will own a new resource."""
     with _at(where):
-        return lookup.only_tenant(caller.actor, _tenant(value, where, caller)) or "default"
+        return lookup.owner(caller.actor, _tenant(value, where, caller) or DEFAULT_TENANT)
 
 
 def _destination_owner(value: Any, where: str, caller: Caller) -> str:
@@ -109,7 +109,7 @@ Whose = Annotated[
 Owner = Annotated[
     str,
     Kind(_NAME, _owner, lambda caller: _owner(None, "tenant", caller)),
-    says("Owning tenant. Defaults to the token's only tenant, or to `default` for an unrestricted token."),
+    says("Owning tenant. Defaults to the token's only tenant, or else to `default`."),
 ]
 DestinationOwner = Annotated[
     str,

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from redrive.access.declaration import BY_TENANT, operation
-from redrive.domain.actor import Actor, Role, permit
+from redrive.domain.actor import Actor, Role, name_set, permit
 from redrive.domain.event_filter import EventFilter
 from redrive.domain.identity import to_text
 from redrive.domain.units import HOUR
@@ -95,6 +95,7 @@ class Tokens:
             InvalidInput: ``tenants`` or ``event_types`` is empty, or the lifetime is not positive.
         """
         check_label(name, "name")
+        tenants, event_types = name_set(tenants, "tenants"), name_set(event_types, "event_types")
         chosen = None if tenants is None else tuple(sorted({check_label(one, "tenant") for one in tenants}))
         types = None if event_types is None else tuple(sorted({EventFilter.parse(one).text for one in event_types}))
         permit(actor, Role.ADMIN, "create tokens", *((None,) if chosen is None else chosen))

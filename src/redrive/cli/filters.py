@@ -115,9 +115,9 @@ def named(shown: dict[str, Any], names: Mapping[str, str]) -> dict[str, Any]:
     return {**shown, "destination_name": names.get(shown["destination"])}
 
 
-def destination_id(session: Session, name: str | None, tenant: str | None) -> str | None:
+def destination_id(session: Session, name: str | None, tenant: str | None, handler: str | None = None) -> str | None:
     """Resolve a webhook destination's name to its ID. Other names, such as job destinations, are returned as is."""
-    return name and session.operations.naming.destination_key(name, tenant=tenant)
+    return name and session.operations.naming.destination_key(name, tenant=tenant, handler=handler)
 
 
 def nothing(session: Session, what: str, filters: DeadFilter | DeliveryFilter) -> str:
@@ -132,7 +132,7 @@ def common_filter(session: Session, options: Mapping[str, Any]) -> dict[str, Any
     """Parse the filters that deliveries and dead letters share."""
     now, values = session.now(), {one.field: plain(options[one.field]) for one in PARAMETERS}
     times = {one.field: read_past(values[one.field], now, one.name) for one in PARAMETERS if one.kind is datetime}
-    destination = destination_id(session, values["destination"], values["tenant"])
+    destination = destination_id(session, values["destination"], values["tenant"], values["handler"])
     return {**values, **times, "destination": destination}
 
 

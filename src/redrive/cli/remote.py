@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from redrive.client import Client
 from redrive.client.records import record
+from redrive.domain.actor import Actor
 from redrive.errors import ConfigError
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.producer.rejections import Rejections
@@ -20,12 +21,14 @@ if TYPE_CHECKING:
 class RemoteApp(Client):
     """An API client that stands in for the application. It has no handlers, which live on the server."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, actor: Actor | None = None) -> None:
         token = os.environ.get("REDRIVE_TOKEN", "").strip()
         if not token:
             hint = "create one on a host with database access: redrive token create --role ROLE"
             raise ConfigError("REDRIVE_TOKEN must be set to an API token", param="token", hint=hint)
         super().__init__(settings.ledger, token)
+        if actor is not None and actor.selected_tenant == "default":  # otherwise it would mean the token's own tenant
+            self._http = self._http.acting_as(actor)
         self.max_payload_bytes = settings.max_payload
         self.rejections = Rejections()
         self.job_handlers: Mapping[str, JobHandler] = {}

@@ -162,7 +162,7 @@ class Session:
         if self._remote is None and self._is_remote:
             from redrive.cli.remote import RemoteApp
 
-            self._remote = RemoteApp(self.settings)
+            self._remote = RemoteApp(self.settings, self.actor)
         return self._remote
 
     def backend(self, *, handlers: bool = False) -> Redrive | RemoteApp:

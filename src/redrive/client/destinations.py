@@ -15,7 +15,7 @@ from redrive.domain.etags import schema_etag
 from redrive.domain.outcome import Category, Outcome, OutcomeKind
 from redrive.domain.values import utc_us
 from redrive.webhooks.destinations import Destination, Destinations
-from redrive.webhooks.masking import MaskedUrl, etag_of
+from redrive.webhooks.masking import MaskedUrl, check_source, etag_of
 from redrive.webhooks.observation import Failure, Fault, Phase, Response
 from redrive.webhooks.settings import DestinationSettings
 
@@ -69,6 +69,8 @@ class RemoteDestinations(RemoteService):
         current: DestinationSettings | None = None,
     ) -> Destination:
         """Replace a destination's settings. Raises :class:`Conflict` if they differ from ``current``."""
+        if isinstance(settings.url, MaskedUrl) and settings.url.destination_id != name:
+            check_source(settings.url, self.get(name, tenant=tenant, actor=actor).destination_id)
         body = {"settings": _encode_settings(settings), "tenant": _named(tenant), "reason": reason}
         http = self._http.acting_as(actor).if_match(None if current is None else etag_of(current))
         return _destination(http.post(_path(name), body, method="PATCH"))
@@ -173,7 +175,7 @@ def _destination(shown: dict[str, Any]) -> Destination:
     names = {each.name for each in fields(DestinationSettings)} - {"url", "scope", "event_types"}
     settings = DestinationSettings.from_json(
         json.dumps({name: value for name, value in shown.items() if name in names}),
-        url=MaskedUrl.of(shown["origin"], shown.get("etag", "")),
+        url=MaskedUrl.of(shown["destination_id"], shown["origin"], shown.get("etag", "")),
         scope=shown["scope"],
         event_types=tuple(one for one in shown["event_types"] if one != "*"),
     )

@@ -193,7 +193,9 @@ class RemoteNaming(RemoteService):
             gate = Gate(gate.kind, self._http.acting_as(actor).get(path, tenant=tenant)["destination_id"])
         return Meant((gate,), (True,), None, False)
 
-    def destination_key(self, name: str, *, tenant: str | None = None, actor: str = "") -> str:
+    def destination_key(
+        self, name: str, *, tenant: str | None = None, handler: str | None = None, actor: str = ""
+    ) -> str:
         """Convert a destination that a user entered to a filter value. The server resolves names in filters itself."""
         return NO_DESTINATION if name == NOWHERE else name
 

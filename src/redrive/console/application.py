@@ -138,6 +138,9 @@ OF_EVENTS: Final[frozenset[Page]] = frozenset(
     }
 )
 """Views available to users restricted by event type. The other views aggregate all event types."""
+_PREVIEWS: Final[frozenset[Page]] = frozenset(
+    {bulk.choose, bulk.preview_retry, bulk.preview_cancel, bulk.preview_discard, plan.new, resend.new}
+)
 
 
 class Console:
@@ -319,6 +322,8 @@ def _run_view(visit: Visit, page: Page, action: Action | None) -> Response:
         try:
             if action is not None:
                 permit(visit.actor, Role.OPERATOR, action.doing)
+            if (action is not None or page in _PREVIEWS) and (tenant := visit.given("tenant")):
+                visit.actor.check_tenant(tenant)  # a list may fall back to the user's own tenant, but a change may not
             if visit.event_types is not None and page not in OF_EVENTS:
                 if page is home.show:
                     return visit.go("/deliveries")

@@ -255,9 +255,10 @@ class Visit(Asked):
         return f"{name} of tenant {tenant}" if alike else name
 
     def whose(self, destination: str) -> list[str]:
-        """Return the ``--tenant`` option that a command needs to identify the destination, if any."""
-        tenant, name = self.destinations.get(destination, ("default", self.called(destination)))
-        return [f"--tenant {words.quoted(tenant)}"] if tenant != "default" or self.called(destination) != name else []
+        """Return the ``--tenant`` option that identifies a webhook destination, whatever the tenant setting is."""
+        if destination not in self.destinations:
+            return []
+        return [f"--tenant {words.quoted(self.destinations[destination][0])}"]
 
     def public(self, path: str) -> str:
         """Return the absolute URL of a console page, for sharing."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterable
 from typing import Final, Self
 
 from redrive.domain.event_filter import EventFilter, filter_matches
@@ -85,10 +86,10 @@ class Actor(str):
         made = super().__new__(cls, check_label(name, "actor"))
         made.role = role
         made.source = check_slug(source, "source")
-        made.tenants = tenants
-        made.event_types = event_types
+        made.tenants = name_set(tenants, "tenants")
+        made.event_types = name_set(event_types, "event_types")
         made.selected_tenant = None
-        for text in event_types or ():
+        for text in made.event_types or ():
             EventFilter.parse(text)
         return made
 
@@ -125,6 +126,13 @@ class Actor(str):
     def sees_all(self) -> bool:
         """Whether the actor has no tenant or event type restrictions."""
         return self.tenants is None and self.event_types is None
+
+
+def name_set(names: Iterable[str] | None, param: str) -> frozenset[str] | None:
+    """Convert names to a set. Rejects a string, which would otherwise grant access by its characters or substrings."""
+    if isinstance(names, str):
+        raise InvalidInput(f"{param} must be a collection, not a string", param=param, hint=f"use [{names!r}]")
+    return None if names is None else frozenset(names)
 
 
 def role_of(actor: str) -> Role:

@@ -211,7 +211,7 @@ def _disabled(tx: Tx, now: int, view: DeliveryView) -> Reason | None:
     because = f" ({why})" if why else ""
     tried = "" if probe_at is None else f"; next trial delivery {at(probe_at, now)}"
     text = f"destination {name} is disabled{begun}{because}{tried}; enable it with redrive destination enable {name}"
-    text += "" if tenant == "default" else f" --tenant {shlex.quote(tenant)}"
+    text += f" --tenant {shlex.quote(tenant)}"
     return Reason("disabled", text, since, probe_at, str(Gate(GateKind.DESTINATION, view.destination)))
 
 

@@ -123,7 +123,7 @@ class Insight:
             target: A ``dlv_...`` ID, a destination name or ID, or a tenant name.
             destination: A destination name or ID, for when ``target`` would be ambiguous.
             tenant: A tenant name. Combined with a destination, the tenant that owns it.
-            handler: A handler name. Cannot be combined with other arguments.
+            handler: A handler name, for all tenants. Cannot be combined with other arguments.
             credential: A credential scope. Cannot be combined with other arguments.
             actor: User whose permissions apply.
 
@@ -240,13 +240,15 @@ def _resolve(tx: Tx, actor: str, target: str | None, destination: str | None, te
     if target is not None and destination is not None:
         raise InvalidInput("specify either a target or --destination, not both", param="target")
     wanted = destination if destination is not None else target
+    covered = lookup.only_tenant(actor, tenant)
     if wanted is None:
-        return Gate(GateKind.ALL) if tenant is None else _tenant(tx, tenant)
+        return Gate(GateKind.ALL) if covered is None else _tenant(tx, covered)
     row = lookup.find_destination(tx, actor, wanted, tenant)
     is_destination, is_tenant = map(bool, tx.rows(sql("why_known"), (wanted,))[0])
     is_destination = is_destination and registry.find(tx, wanted) is None  # not a webhook destination out of scope
     if destination is not None or tenant is not None:
         is_tenant = False
+    is_tenant = is_tenant and covered in (None, wanted)
     if (row is not None or is_destination) and is_tenant:
         raise InvalidInput(
             f"{wanted!r} is both a destination and a tenant",
@@ -259,10 +261,13 @@ def _resolve(tx: Tx, actor: str, target: str | None, destination: str | None, te
         return Gate(GateKind.DESTINATION, wanted)
     if is_tenant:
         return Gate(GateKind.TENANT, wanted)
-    meant = near(tx, Gate(GateKind.DESTINATION, wanted)) or near(tx, Gate(GateKind.TENANT, wanted))
+    meant = near(tx, Gate(GateKind.DESTINATION, wanted), covered)
+    if meant is None and covered is None:
+        meant = near(tx, Gate(GateKind.TENANT, wanted))
     other = "use --handler for a handler, or --credential for a credential scope"
     raise NotFound(
-        f"there is no destination or tenant {wanted!r} in the ledger",
+        f"there is no destination or tenant {wanted!r} in "
+        + ("the ledger" if covered is None else f"tenant {covered}"),
         param="target",
         hint=f"did you mean {meant}?" if meant else other,
     )

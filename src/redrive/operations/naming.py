@@ -82,13 +82,15 @@ class Naming:
         return {row.destination_id: (row.tenant, row.name) for row in rows}
 
     @operation(Role.VIEWER, "view destinations", BY_EVENT_TYPE)
-    def destination_key(self, name: str, *, tenant: str | None = None, actor: str = "library") -> str:
+    def destination_key(
+        self, name: str, *, tenant: str | None = None, handler: str | None = None, actor: str = "library"
+    ) -> str:
         """Convert a destination that a user entered to a filter value: a webhook destination's ID, or else the name.
 
         Raises:
-            InvalidInput: Several tenants have a destination with this name.
+            InvalidInput: Several destinations have this name, and ``tenant`` and ``handler`` do not select one.
         """
-        return self._ledger.read_sync(lambda tx: lookup.destination_key(tx, actor, name, tenant))
+        return self._ledger.read_sync(lambda tx: lookup.destination_key(tx, actor, name, tenant, handler))
 
 
 def _destination_scopes(tx: Tx, actor: str, gate: Gate, tenant: str | None) -> list[Gate]:

@@ -19,7 +19,7 @@ from redrive.ledger.tables.redrives import RedriveView
 from redrive.ledger.tx import Tx
 from redrive.operations.operator_api import MAX_PAGE
 from redrive.recovery.preview import Selection
-from redrive.rehearsal.names import EVENT_TYPE, ROUTES, TENANTS, actor
+from redrive.rehearsal.names import EVENT_TYPE, ROUTES, TENANTS, actor, administrator
 from redrive.rehearsal.report import require
 from redrive.webhooks.destinations import Destinations
 from redrive.webhooks.guard import AddressPolicy
@@ -82,4 +82,4 @@ def _park_destinations(app: Redrive, reason: str) -> None:
     registry = Destinations(app.ledger, AddressPolicy())
     for tenant in TENANTS:
         if any(one.name == tenant and one.settings.url != _PARKED.url for one in registry.list(tenant=tenant)):
-            registry.change(tenant, _PARKED, tenant=tenant, actor=actor(), reason=reason)
+            registry.change(tenant, _PARKED, tenant=tenant, actor=administrator(), reason=reason)

@@ -23,3 +23,8 @@ APPROVER: Final = "rehearsal-approver"
 def actor(name: str = OPERATOR, role: Role = Role.OPERATOR) -> Actor:
     """Return an actor whose permissions cover only the rehearsal's tenants."""
     return Actor(name, role, "cli", frozenset(TENANTS))
+
+
+def administrator() -> Actor:
+    """Return the actor that sets up the destinations. Only an unrestricted admin may set secrets."""
+    return Actor(OPERATOR, Role.ADMIN, "cli")

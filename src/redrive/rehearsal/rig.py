@@ -15,7 +15,7 @@ from redrive.ledger.records import DeliveryView
 from redrive.producer.producer import MIB
 from redrive.producer.results import publications_of
 from redrive.queues.url import DATABASE
-from redrive.rehearsal.names import ENVELOPE_VERSION, EVENT_TYPE, OPERATOR, TENANT, actor
+from redrive.rehearsal.names import ENVELOPE_VERSION, EVENT_TYPE, OPERATOR, TENANT, actor, administrator
 from redrive.rehearsal.processes import WorkerProcess
 from redrive.rehearsal.receiver import Behaviour, Receiver, address_policy
 from redrive.rehearsal.report import require
@@ -78,9 +78,9 @@ class Rig:
         )
         registry = Destinations(self.app.ledger, address_policy(self.receiver.port))
         try:
-            destination = registry.change(tenant, settings, tenant=tenant, actor=actor(), reason=self.reason)
+            destination = registry.change(tenant, settings, tenant=tenant, actor=administrator(), reason=self.reason)
         except NotFound:
-            destination = registry.add(tenant, settings, tenant=tenant, actor=actor(), reason=self.reason)
+            destination = registry.add(tenant, settings, tenant=tenant, actor=administrator(), reason=self.reason)
         if not destination.enabled:
             registry.enable(tenant, tenant=tenant, actor=actor(), reason=self.reason)
         self._destinations[tenant] = destination

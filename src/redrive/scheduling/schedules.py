@@ -10,7 +10,7 @@ from itertools import islice
 from typing import Final
 
 from redrive.access.declaration import BY_TENANT, get, operation, post
-from redrive.domain.actor import Role, permit, permit_work, sees
+from redrive.domain.actor import Role, is_confined, permit, permit_work, sees
 from redrive.domain.delivery import Disposition
 from redrive.domain.handlers import SWEEP, SWEEPS
 from redrive.domain.identity import to_text
@@ -27,7 +27,7 @@ from redrive.domain.schedule import (
 from redrive.domain.timing import Timing
 from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason, utc_us
-from redrive.errors import Conflict, InvalidInput, NotFound
+from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
 from redrive.ledger.base import Ledger
 from redrive.ledger.records import Record
 from redrive.ledger.tables import schedules
@@ -386,6 +386,9 @@ class Schedules:
         permit(actor, Role.OPERATOR, "manage schedules", tenant)
         if tenant is not None and not sees(actor, tenant, None):  # the actor has selected another tenant
             raise _unknown(name)
+        if tenant is None and is_confined(actor) and (runs or known is None):
+            hint = "pass --app so that its tenant is known, or --all-tenants" if known is None else "pass --all-tenants"
+            raise Forbidden(f"schedule {name} may affect tenants other than the selected one", param="name", hint=hint)
         if runs:
             permit_work(actor, (known or self._on_ledger(name)).handler)
 

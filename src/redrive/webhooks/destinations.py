@@ -25,7 +25,7 @@ from redrive.ledger.tx import Tx
 from redrive.webhooks import removal, switching
 from redrive.webhooks.differences import described, differences
 from redrive.webhooks.guard import AddressPolicy
-from redrive.webhooks.masking import is_masked, mask
+from redrive.webhooks.masking import check_source, incomplete_url, is_masked, mask
 from redrive.webhooks.model import Destination as Destination
 from redrive.webhooks.model import load as load
 from redrive.webhooks.privileged_settings import may_set_all, permit_settings
@@ -64,17 +64,10 @@ def _unmasked(settings: DestinationSettings, row: DestinationRow) -> Destination
     """Restore the stored URL in settings that were read from the REST API, which hides the path."""
     if not is_masked(settings.url):
         return settings
+    check_source(settings.url, row.destination_id)
     if settings.url != mask(row.url):
-        raise _masked_url()
+        raise incomplete_url()
     return replace(settings, url=row.url)
-
-
-def _masked_url() -> InvalidInput:
-    return InvalidInput(
-        "the URL ends in /..., which stands for a path that the API hides",
-        param="url",
-        hint="set the complete URL, for example with dataclasses.replace(settings, url=...)",
-    )
 
 
 class Destinations:
@@ -121,7 +114,7 @@ class Destinations:
         check_label(tenant, "tenant")
         tenant = lookup.owner(actor, tenant)
         if is_masked(settings.url):
-            raise _masked_url()
+            raise incomplete_url()
         permit_settings(actor, DestinationSettings(settings.url), settings)
         settings.target(self._guard)
         refuse_malformed_secrets(settings)

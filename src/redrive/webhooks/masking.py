@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final, Self
 
+from redrive.errors import InvalidInput
 from redrive.webhooks.settings import DestinationSettings
 from redrive.webhooks.url import parse_url
 
@@ -13,13 +14,14 @@ _HIDDEN_PATH: Final = "/..."
 class MaskedUrl(str):
     """A masked URL, with the ETag of the settings that it was read with. The ETag covers the hidden path too."""
 
+    destination_id: str
     etag: str
 
     @classmethod
-    def of(cls, origin: str, etag: str) -> Self:
-        """Build the URL from the ``origin`` and ``etag`` of an API response."""
+    def of(cls, destination_id: str, origin: str, etag: str) -> Self:
+        """Build the URL from the fields of an API response."""
         url = cls(origin + _HIDDEN_PATH)
-        url.etag = etag
+        url.destination_id, url.etag = destination_id, etag
         return url
 
 
@@ -34,5 +36,20 @@ def mask(url: str) -> str:
 
 
 def is_masked(url: str) -> bool:
-    """Return whether a URL is a result of :func:`mask`."""
-    return url == mask(url)
+    """Return whether a URL is a result of :func:`mask`, or was built by appending to one."""
+    return url.startswith(mask(url))
+
+
+def check_source(url: str, destination_id: str) -> None:
+    """Raise :class:`InvalidInput` if ``url`` stands for the hidden URL of another destination."""
+    if isinstance(url, MaskedUrl) and url.destination_id != destination_id:
+        raise incomplete_url()
+
+
+def incomplete_url() -> InvalidInput:
+    """Return the error for a masked URL that cannot be restored."""
+    return InvalidInput(
+        "the URL contains /..., which stands for a path that the API hides",
+        param="url",
+        hint="set the complete URL, for example with dataclasses.replace(settings, url=...)",
+    )

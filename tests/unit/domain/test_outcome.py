@@ -104,6 +104,7 @@ def test_words_that_are_stored() -> None:
         "evidence",
         "missing",
         "later",
+        "unknown_lease",
     ]
 
 

@@ -32,9 +32,12 @@ WHOLE = {
 }
 WHOLE |= {"typing"}
 PARTS = {
+    "base64": {"b64decode", "b64encode"},
     "bisect": {"bisect_right"},
     "datetime": {"UTC", "date", "datetime", "time", "timedelta", "timezone", "tzinfo"},
+    "decimal": {"Decimal"},
     "functools": {"lru_cache"},
+    "operator": {"attrgetter"},
     "uuid": {"UUID"},
     "warnings": {"warn"},
 }

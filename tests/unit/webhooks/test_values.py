@@ -547,7 +547,7 @@ def test_durations_are_in_range_or_refused(value: Any) -> None:
         got = duration_us(value)
     except InvalidInput:
         return
-    assert type(got) is int
+    assert isinstance(got, int)
     assert 0 <= got <= TEN_YEARS
 
 

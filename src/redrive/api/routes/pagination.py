@@ -110,5 +110,7 @@ def common(caller: Caller, given: Which) -> dict[str, Any]:
     values = {parameter.field: plain(getattr(given, parameter.name)) for parameter in PARAMETERS}
     if name := values["destination"]:
         naming = caller.app.operations.naming
-        values["destination"] = naming.destination_key(name, tenant=given.tenant, actor=caller.actor)
+        values["destination"] = naming.destination_key(
+            name, tenant=given.tenant, handler=values["handler"], actor=caller.actor
+        )
     return values

@@ -145,11 +145,11 @@ def count(session: Session, options: dict[str, Any], deliveries: Ids = None) -> 
     if not found:
         session.out.note(nothing(session, "dead letter", filters))
         return 0
-    now = session.now()
+    now, labels = session.now(), operations.naming.labels()
     rows = [
         (
             f"{item.count:,}",
-            names.get(item.destination, item.destination) or "-",
+            labels[item.destination] if item.destination in names else item.destination or "-",
             item.cause,
             item.category,
             Text(ago(item.newest_at, now)).append(f"\n{utc(item.newest_at)}", style="dim"),

@@ -18,6 +18,7 @@ from redrive.cli.session import Session
 from redrive.cli.values import complete_destination
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.units import duration_text
 from redrive.domain.values import duration_us
 from redrive.errors import Forbidden, InvalidInput
 from redrive.ledger.records import span
@@ -361,14 +362,15 @@ def rotate_secret(
             actor=session.actor,
             reason=reason,
         )
-    _print(session, made, f"{made.name} signs with {made.settings.secrets[0].ref}; the old secrets expire in {overlap}")
+    expiry = f"the old secrets expire in {duration_text(overlap_us)}"
+    _print(session, made, f"{made.name} signs with {made.settings.secrets[0].ref}; {expiry}")
     _secret_note(session, {"generate_secret": generate})
     return 0
 
 
 def _arguments(found: Destination) -> str:
     """Format the arguments that identify a destination in a suggested command."""
-    return found.name if found.tenant == "default" else f"{found.name} --tenant {shlex.quote(found.tenant)}"
+    return f"{found.name} --tenant {shlex.quote(found.tenant)}"
 
 
 def _print(session: Session, made: Destination, text: str) -> None:

@@ -101,7 +101,9 @@ def tune(
     if html is not None:
         report.prepare(html)
     out, ledger, tenant = session.out, session.app().ledger, tenant or session.selected_tenant
-    filters = DeliveryFilter(destination=destination_id(session, destination, tenant), handler=handler, tenant=tenant)
+    filters = DeliveryFilter(
+        destination=destination_id(session, destination, tenant, handler), handler=handler, tenant=tenant
+    )
     selection = Selection(filters.destination, handler, tenant, read_past(since, session.now(), "since") or 0)
     with out.progress("reading deliveries") as progress:
         histories = _without_rehearsals(session, read_histories(ledger, selection, progress=progress))

@@ -70,7 +70,8 @@ def labels(tx: Tx, tenants: Collection[str] | None = None) -> dict[str, str]:
     count = Counter(row.name for row in rows)
     found = {name: f"{name} (job destination)" for name in count}
     for row in rows:
-        found[row.destination_id] = row.name if count[row.name] == 1 else f"{row.name} of tenant {row.tenant}"
+        is_unambiguous = count[row.name] == 1 and not row.name.startswith("dst_")
+        found[row.destination_id] = row.name if is_unambiguous else f"{row.name} of tenant {row.tenant}"
     return found
 
 

@@ -18,5 +18,5 @@ def expired_at(destination: DestinationRow, now: int) -> int | None:
 
 def rotation_hint(tenant: str, name: str) -> str:
     """Return the instruction for giving a destination a new signing secret."""
-    option = "" if tenant == "default" else f" --tenant {shlex.quote(tenant)}"
-    return f"add a secret with redrive destination rotate-secret {name}{option} --generate-secret FILE"
+    arguments = f"{name} --tenant {shlex.quote(tenant)}"
+    return f"add a secret with redrive destination rotate-secret {arguments} --generate-secret FILE"
