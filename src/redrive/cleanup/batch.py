@@ -7,19 +7,20 @@ from __future__ import annotations
 
 import enum
 import hashlib
-import hmac
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
+from redrive._compat import lazy_names
 from redrive.cleanup.identifiers import spellings
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.rows import Asked, Rows, key_of, key_text
-from redrive.cleanup.scope import Counts, Key, Place, Scope
-from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP, hold_version, keeping_locks, own_time, share_guard
+from redrive.cleanup.removal import Removed, remove
+from redrive.cleanup.rows import Rows
+from redrive.cleanup.scope import Counts, Scope
+from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP, hold_version, own_time, share_guard
 from redrive.domain.payload import canonical_json
 from redrive.domain.units import HOUR, MINUTE
 from redrive.errors import ConfigError
@@ -59,10 +60,6 @@ class Result(enum.StrEnum):
 
 class NoPartition(Exception):
     """The swept database has no partition for the delivery."""
-
-
-class NotDone(Exception):
-    """The policy's function did not remove all the rows that it was given."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +113,7 @@ def take(
         cutoff_at = min(current, authorised.cutoff_at)
     whole = replace(authorised, cutoff_at=min(cutoff_at, authorised.cutoff_at))
 
-    removed = _remove(db, rows, policy, whole.beyond(part.cursor), size, sweep.secret)
+    removed = remove(db, rows, policy, whole.beyond(part.cursor), size, sweep.secret)
     changes: dict[str, Any] = {
         "fence": fence,
         "cursor": removed.last,
@@ -166,92 +163,6 @@ def _blocked(part: Any, left: Counts) -> dict[str, Any]:
     problem = ", ".join(f"{count:,} blocked by {table}" for table, count in left.blocked_by.items())
     bounds = {**part.bounds, "blocked": left.blocked, "blocked_by": left.blocked_by}
     return {"bounds": bounds, "problem": problem or None}
-
-
-class Removed(NamedTuple):
-    """The rows removed by one batch."""
-
-    chosen: int
-    """The number of candidate rows."""
-    last: Place | None
-    """The position of the last candidate."""
-    deleted: int
-    ids: str
-    """The HMAC of the removed keys."""
-    children: int = 0
-    """The number of descendant rows deleted."""
-    due: int | None = None
-    """The number of expired rows before the batch, including held ones, if known."""
-
-
-def first_statement(
-    db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str = ""
-) -> Asked:
-    """Return the statement that selects a batch. For a simple policy on PostgreSQL, it also deletes the rows."""
-    if not rows.graph.single_statement:
-        return rows.choose(scope, limit=size)
-    inner, outer = hmac_keys(secret)
-    return rows.remove_next(scope, limit=size, inner=inner, outer=outer)
-
-
-def _remove(db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str) -> Removed:
-    """Apply the policy's action to the next removable rows."""
-    asked = db.execute(*first_statement(db, rows, policy, scope, size, secret))
-    if rows.graph.single_statement:
-        chosen, last, count, ids, due = asked.one()
-        return Removed(chosen, last, count, ids or "", due=due)
-    found = asked.all()
-    if not found:
-        return Removed(0, None, 0, "")
-    keys, children = [key_of(place[1:]) for place in found], 0
-    if rows.graph.is_postgres:
-        for lock in rows.locks:
-            db.execute(lock, rows.parameters(scope, keys)).all()
-        keys = _keys(db, rows.still(scope, keys=keys))
-    if policy.function is not None and keys:
-        with keeping_locks(db):
-            policy.function(db, keys)
-        if db.execute(*rows.there(scope, keys=keys)).first() is not None:
-            raise NotDone
-    elif keys:
-        keys, children = _remove_with_children(db, rows, scope, keys)
-        if not policy.deletes and keys:
-            restored = set(_keys(db, rows.there(scope, keys=keys)))  # by one of the application's triggers
-            keys = [key for key in keys if key not in restored]
-    return Removed(len(found), list(found[-1]), len(keys), keyed_digest(secret, keys), children)
-
-
-def _remove_with_children(db: Connection, rows: Rows, scope: Scope, keys: list[Key]) -> tuple[list[Key], int]:
-    """Remove locked rows with their descendants. Returns the removed keys and the number of descendants.
-
-    If a row survives, because of a trigger or a new protected child, start again without it so it keeps its children.
-    """
-    if not rows.child_deletions:
-        return _keys(db, rows.remove(scope, keys=keys)), 0
-    while keys:
-        with db.begin_nested() as savepoint:
-            parameters = rows.parameters(scope, keys)
-            children = sum(_delete(db, deletion, parameters) for deletion in rows.child_deletions)
-            removed = _keys(db, rows.remove(scope, keys=keys))
-            if len(removed) >= len(keys):
-                return removed, children
-            savepoint.rollback()
-        keys = removed
-    return [], 0
-
-
-def _delete(db: Connection, deletion: Any, parameters: dict[str, Any]) -> int:
-    if db.dialect.name == "postgresql":
-        return db.execute(deletion, parameters).rowcount
-    # SQLite's row count omits the rows that a cascade within the table reaches first.
-    count = sa.select(sa.func.count()).select_from(deletion.table).where(deletion.whereclause)
-    found: int = db.execute(count, parameters).scalar_one()
-    db.execute(deletion, parameters)
-    return found
-
-
-def _keys(db: Connection, query: Asked) -> list[Key]:
-    return [key_of(row) for row in db.execute(*query).all()]
 
 
 def _receipt(db: Connection, part: Any, removed: Removed, facts: dict[str, Any]) -> dict[str, Any]:
@@ -312,17 +223,9 @@ def _result(deleted: int, left: Counts, narrowed: int) -> Result:
     return Result.HELD if left.held else Result.NARROWED if narrowed else Result.EMPTY
 
 
-def keyed_digest(secret: str, keys: Sequence[Key]) -> str:
-    """Return the HMAC-SHA-256 of the removed keys. A plain hash would reveal keys that can be guessed."""
-    return hmac.digest(secret.encode(), ",".join(sorted(map(key_text, keys))).encode(), "sha256").hex()
-
-
-def hmac_keys(secret: str) -> tuple[bytes, bytes]:
-    """Return the inner and outer padded keys of RFC 2104, because PostgreSQL has SHA-256 but no built-in HMAC."""
-    block = secret.encode().ljust(64, b"\0")
-    return bytes(one ^ 0x36 for one in block), bytes(one ^ 0x5C for one in block)
-
-
 def chained(before: str, receipt: dict[str, Any]) -> str:
     """Return the digest of a receipt, chained to the digest of the previous one."""
     return hashlib.sha256(before.encode() + canonical_json(receipt)).hexdigest()
+
+
+__getattr__ = lazy_names(__name__, "redrive.cleanup.removal", "NotDone", "first_statement", "hmac_keys", "keyed_digest")

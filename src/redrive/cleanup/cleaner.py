@@ -11,9 +11,10 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 
-from redrive.cleanup.batch import DIFFERS, Batch, NoPartition, NotDone, Result, left_to_others, take
+from redrive.cleanup.batch import DIFFERS, Batch, NoPartition, Result, left_to_others, take
 from redrive.cleanup.health import worry
 from redrive.cleanup.policy import Health, RetentionPolicy
+from redrive.cleanup.removal import NotDone
 from redrive.cleanup.tables import PARTITION, SWEEP, stop_batches
 from redrive.cleanup.target import PATIENT_MS, Target, Targets, error_summary, in_the_way, refusal, resized
 from redrive.domain.outcome import Category

@@ -23,6 +23,7 @@ from redrive.cleanup.policy import (
     PERIOD_UNITS,
     SHORTEST,
     UNITS,
+    AfterDelete,
     Child,
     Columns,
     Health,
@@ -32,6 +33,7 @@ from redrive.cleanup.policy import (
     Tenants,
     Via,
 )
+from redrive.domain.gates import Rate
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import InvalidInput
@@ -89,7 +91,8 @@ def build(name: str, **options: Any) -> RetentionPolicy:
     sources = read.pop("holds")
     first = next((one for one in sources if isinstance(one, Holds)), None)
     extra = tuple(one for one in sources if one is not first)
-    policy = RetentionPolicy(name, keep_us=read.pop("keep"), holds=first, extra_holds=extra, **read)
+    durations = {f"{option}_us": read.pop(option, None) for option in ("keep", "archive", "max_age")}
+    policy = RetentionPolicy(name, holds=first, extra_holds=extra, **durations, **read)
     _check_combination(policy)
     return policy
 
@@ -219,6 +222,19 @@ def _tenants(raw: Any, option: str) -> Tenants:
     return Tenants(**_read(raw, readers | {"unit": _one_of(PERIOD_UNITS)}, option))
 
 
+def _after_delete(raw: Any, option: str) -> AfterDelete:
+    if not _has(raw, "handler"):
+        hint = 'for example, after_delete = { handler = "remove-files", columns = ["path"] }'
+        raise InvalidInput("after_delete must name a handler", param=option, hint=hint)
+    return AfterDelete(**_read(raw, {"handler": check_slug, "columns": _identifiers}, option))
+
+
+def _rate(raw: object, option: str) -> Rate:
+    if not isinstance(raw, str | Rate):
+        raise InvalidInput("rate must be text with a unit", param=option, hint='for example, rate = "500/s"')
+    return Rate.parse(raw) if isinstance(raw, str) else raw
+
+
 def _health(raw: object, option: str) -> Health:
     _check_options(raw, _OF_HEALTH, "health")
     given = dict(raw) if isinstance(raw, Mapping) else {}
@@ -319,6 +335,11 @@ _READERS: Final[Mapping[str, _Reader]] = {
     "health": _health,
     "lock_timeout": _timeout,
     "statement_timeout": _timeout,
+    "archive": _keep,
+    "after_delete": _after_delete,
+    "max_attempts": _count(1000),
+    "max_age": duration_us,
+    "rate": _rate,
 }
 
 

@@ -12,6 +12,7 @@ from datetime import datetime
 from functools import lru_cache
 from typing import Any, Final
 
+from redrive.domain.gates import Rate
 from redrive.domain.payload import canonical_json
 from redrive.domain.units import DAY, HOUR, SECOND
 
@@ -149,6 +150,15 @@ class Health:
 
 
 @dataclass(frozen=True, slots=True)
+class AfterDelete:
+    """A job to enqueue for each deleted row, such as one that removes the row's file."""
+
+    handler: str
+    columns: tuple[str, ...] = ()
+    """Columns whose values the job's payload contains."""
+
+
+@dataclass(frozen=True, slots=True)
 class RetentionPolicy:
     """Which rows of a table are removed, when and how. Table names may be qualified with a schema."""
 
@@ -199,6 +209,15 @@ class RetentionPolicy:
     """The largest fraction of a table that a sweep may remove without confirmation."""
     peers: tuple[RetentionPolicy, ...] = ()
     """The application's other policies, which protect any of their rows that this one reaches."""
+    archive_us: int | None = None
+    """How long a copy of each removed row is kept, so that the sweep can be restored. None keeps no copy."""
+    after_delete: AfterDelete | None = None
+    max_attempts: int | None = None
+    """The attempt budget of each partition. Defaults to that of jobs."""
+    max_age_us: int | None = None
+    """The age budget of each partition. Defaults to one year."""
+    rate: Rate | None = None
+    """The maximum rate at which rows are removed, across all workers."""
 
     @property
     def key_columns(self) -> tuple[str, ...]:
@@ -327,8 +346,12 @@ def last_name(table: str) -> str:
 
 _UNVERSIONED: Final = frozenset(
     {"database", "batch", "partition", "divide", "tenants", "health", "lock_timeout", "statement_timeout"}
+    | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate"}
 )
-_OMITTED_IF_UNSET: Final = frozenset({"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers"})
+_OMITTED_IF_UNSET: Final = frozenset(
+    {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers"}
+    | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate"}
+)
 
 
 @lru_cache

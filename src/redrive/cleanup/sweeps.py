@@ -18,7 +18,7 @@ from redrive.cleanup import confirmation, privileges
 from redrive.cleanup import ledger_retention as own
 from redrive.cleanup import report as evidence
 from redrive.cleanup.admission import CHUNK, Partition, Queue, admit, sweep_id
-from redrive.cleanup.batch import Result, first_statement
+from redrive.cleanup.batch import Result
 from redrive.cleanup.check import Finding, look
 from redrive.cleanup.cleaner import Cleaner
 from redrive.cleanup.explain import explain
@@ -26,6 +26,7 @@ from redrive.cleanup.forecast import Forecast, forecast
 from redrive.cleanup.impact import Impact, measure, short_period
 from redrive.cleanup.monitor import Monitor
 from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.removal import first_statement
 from redrive.cleanup.report import Proof, Standing, SweepView, TenantView, awaits_confirmation, row_of, view
 from redrive.cleanup.rows import Scope, Value
 from redrive.cleanup.schema import guarded_tables

@@ -1,0 +1,116 @@
+"""The part of a batch that applies the policy's action to its rows and their descendants."""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.rows import Asked, Rows, key_of, key_text
+from redrive.cleanup.scope import Key, Place, Scope
+from redrive.cleanup.tables import keeping_locks
+
+
+class NotDone(Exception):
+    """The policy's function did not remove all the rows that it was given."""
+
+
+class Removed(NamedTuple):
+    """The rows removed by one batch."""
+
+    chosen: int
+    """The number of candidate rows."""
+    last: Place | None
+    """The position of the last candidate."""
+    deleted: int
+    ids: str
+    """The HMAC of the removed keys."""
+    children: int = 0
+    """The number of descendant rows deleted."""
+    due: int | None = None
+    """The number of expired rows before the batch, including held ones, if known."""
+
+
+def first_statement(
+    db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str = ""
+) -> Asked:
+    """Return the statement that selects a batch. For a simple policy on PostgreSQL, it also deletes the rows."""
+    if not rows.graph.single_statement:
+        return rows.choose(scope, limit=size)
+    inner, outer = hmac_keys(secret)
+    return rows.remove_next(scope, limit=size, inner=inner, outer=outer)
+
+
+def remove(db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str) -> Removed:
+    """Apply the policy's action to the next removable rows."""
+    asked = db.execute(*first_statement(db, rows, policy, scope, size, secret))
+    if rows.graph.single_statement:
+        chosen, last, count, ids, due = asked.one()
+        return Removed(chosen, last, count, ids or "", due=due)
+    found = asked.all()
+    if not found:
+        return Removed(0, None, 0, "")
+    keys, children = [key_of(place[1:]) for place in found], 0
+    if rows.graph.is_postgres:
+        for lock in rows.locks:
+            db.execute(lock, rows.parameters(scope, keys)).all()
+        keys = _keys(db, rows.still(scope, keys=keys))
+    if policy.function is not None and keys:
+        with keeping_locks(db):
+            policy.function(db, keys)
+        if db.execute(*rows.there(scope, keys=keys)).first() is not None:
+            raise NotDone
+    elif keys:
+        keys, children = _remove_with_children(db, rows, scope, keys)
+        if not policy.deletes and keys:
+            restored = set(_keys(db, rows.there(scope, keys=keys)))  # by one of the application's triggers
+            keys = [key for key in keys if key not in restored]
+    return Removed(len(found), list(found[-1]), len(keys), keyed_digest(secret, keys), children)
+
+
+def _remove_with_children(db: Connection, rows: Rows, scope: Scope, keys: list[Key]) -> tuple[list[Key], int]:
+    """Remove locked rows with their descendants. Returns the removed keys and the number of descendants.
+
+    If a row survives, because of a trigger or a new protected child, start again without it so it keeps its children.
+    """
+    if not rows.child_deletions:
+        return _keys(db, rows.remove(scope, keys=keys)), 0
+    while keys:
+        with db.begin_nested() as savepoint:
+            parameters = rows.parameters(scope, keys)
+            children = sum(_delete(db, deletion, parameters) for deletion in rows.child_deletions)
+            removed = _keys(db, rows.remove(scope, keys=keys))
+            if len(removed) >= len(keys):
+                return removed, children
+            savepoint.rollback()
+        keys = removed
+    return [], 0
+
+
+def _delete(db: Connection, deletion: Any, parameters: dict[str, Any]) -> int:
+    if db.dialect.name == "postgresql":
+        return db.execute(deletion, parameters).rowcount
+    # SQLite's row count omits the rows that a cascade within the table reaches first.
+    count = sa.select(sa.func.count()).select_from(deletion.table).where(deletion.whereclause)
+    found: int = db.execute(count, parameters).scalar_one()
+    db.execute(deletion, parameters)
+    return found
+
+
+def _keys(db: Connection, query: Asked) -> list[Key]:
+    return [key_of(row) for row in db.execute(*query).all()]
+
+
+def keyed_digest(secret: str, keys: Sequence[Key]) -> str:
+    """Return the HMAC-SHA-256 of the removed keys. A plain hash would reveal keys that can be guessed."""
+    return hmac.digest(secret.encode(), ",".join(sorted(map(key_text, keys))).encode(), "sha256").hex()
+
+
+def hmac_keys(secret: str) -> tuple[bytes, bytes]:
+    """Return the inner and outer padded keys of RFC 2104, because PostgreSQL has SHA-256 but no built-in HMAC."""
+    block = secret.encode().ljust(64, b"\0")
+    return bytes(one ^ 0x36 for one in block), bytes(one ^ 0x5C for one in block)
