@@ -154,3 +154,13 @@ def test_commit_without_a_response_succeeds_only_if_the_new_primary_has_it(fate:
             else:
                 assert commit.result(60) == 1
         assert standby.value("SELECT count(*) FROM redrive.maintenance") == (fate == "replicated")
+
+
+def test_check_fails_while_commits_wait_for_an_absent_standby(pair: Pair) -> None:
+    primary, _ = pair
+    configured = primary.value("SHOW synchronous_standby_names")
+    primary.set("synchronous_standby_names", "absent")
+    try:
+        wait_until("the check fails", lambda: check(primary.url())["replication"]["state"] == "failed")
+    finally:
+        primary.set("synchronous_standby_names", configured)

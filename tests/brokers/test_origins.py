@@ -91,7 +91,7 @@ def test_frameworks_that_share_an_error_queue_get_their_own_messages_back(rabbit
 @pytest.mark.full
 def test_an_error_queue_is_not_dedicated_once_another_queue_has_used_it(rabbit: Rabbit, app: Redrive) -> None:
     republish(rabbit, rabbit.dead, "no evidence", {})
-    import_from(app, billing=rabbit.table())
+    assert import_from(app, billing=rabbit.table())["assumed_origin"] == 1
     assert app.plans.look(EVERYTHING).selected == 1
     republish(rabbit, rabbit.dead, "parcel", {"NServiceBus.FailedQ": rabbit.sibling})
     for _ in range(2):

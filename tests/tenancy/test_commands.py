@@ -243,3 +243,25 @@ def test_a_tenants_destination_does_not_take_over_a_filter_on_jobs(world, cli):
     assert listed().code != 0
     assert [item["id"] for item in listed("--handler", "mail").lines] == [job]
     assert {item["destination"] for item in listed("--tenant", "acme").lines} == {world.own.destination}
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "delivery show {dead}",
+        "why {dead}",
+        "plan show {planned}",
+        f"plan create {{dead}} {CHANGE}",
+        f"dead discard {{dead}} {CONFIRM}",
+        f"delivery cancel {{waiting}} {CONFIRM}",
+        f"retry {{waiting}} {CONFIRM}",
+        "resend {delivered}",
+    ],
+)
+def test_the_tenant_option_confines_ids(world, cli, line):
+    def call(tenant):
+        return run(*shlex.split(line.format(**vars(tenant))), "--tenant", "acme", "-o", "json")
+
+    assert call(world.other).error["code"] == "not_found"
+    result = call(world.own)
+    assert result.code == 0 or "paused" in result.out + result.err

@@ -257,6 +257,8 @@ def command(
             session.all_tenants |= ledger_wide
             if given.get("tenant"):  # as a filter or a limit scope, --tenant also overrides the setting
                 session.flags["tenant"] = given["tenant"]
+                if given.get("deliveries") or given.get("delivery"):  # the actor confines IDs, so it is not a filter
+                    given["tenant"] = None
             if options is not None:
                 given["options"] = {name: given.pop(name) for name in options}
 

@@ -255,7 +255,7 @@ def _reconcile(settings: Settings, app: Redrive) -> Settings:
             raise ConfigError(
                 f"{settings.origin(setting)} sets {setting} {shown(configured)}, but {name} uses {shown(own)}",
                 param=setting,
-                hint="remove one of the two, or have the application read the value from the environment variable",
+                hint=f"pass the same {setting} to Redrive(), or set REDRIVE_{setting.upper()}, which both read",
             )
         if not settings.is_set(setting):
             settings = settings.with_value(setting, own, name)

@@ -122,7 +122,7 @@ class Insight:
         Args:
             target: A ``dlv_...`` ID, a destination name or ID, or a tenant name.
             destination: A destination name or ID, for when ``target`` would be ambiguous.
-            tenant: A tenant name. Combined with a destination, the tenant that owns it.
+            tenant: A tenant name. Combined with a destination or delivery, the tenant that owns it.
             handler: A handler name, for all tenants. Cannot be combined with other arguments.
             credential: A credential scope. Cannot be combined with other arguments.
             actor: User whose permissions apply.
@@ -139,9 +139,12 @@ class Insight:
 
         def query(tx: Tx) -> Because:
             now = ledger_now(tx, estimate)
-            raw = parse(target) if target is not None and not any(named.values()) else None
+            raw = parse(target) if target is not None and not (destination or handler or credential) else None
             if target is not None and raw is not None:
-                return _delivery(tx, now, lookup.delivery(tx, actor, target))
+                seq = lookup.delivery(tx, actor, target)
+                if tenant is not None:
+                    lookup.deliveries(tx, actor, [target], tenant)
+                return _delivery(tx, now, seq)
             if handler is None and credential is None:
                 return _group(tx, now, _resolve(tx, actor, target, destination, tenant))
             kind = GateKind.HANDLER if credential is None else GateKind.CREDENTIAL

@@ -25,7 +25,7 @@ from redrive.ledger.tables import foreign_letters
 from redrive.ledger.tables.audit import append_audit
 from redrive.ledger.tx import Tx
 
-COUNTS: Final = ("imported", "failed_again", "possible_copies", "unknown_origin", "already_imported")
+COUNTS: Final = ("imported", "failed_again", "possible_copies", "unknown_origin", "assumed_origin", "already_imported")
 """The counts that an import reports. The middle three are included in ``imported``."""
 _TENANT: Final = "default"
 
@@ -64,6 +64,8 @@ def store(tx: Tx, now: int, ledger: Ledger, source: Source, letters: Sequence[Le
         counts["failed_again"] += lineage.parent is not None
         counts["possible_copies"] += entry.copy_of is not None
         counts["unknown_origin"] += entry.letter.origin != entry.queue.queue
+        is_assumed = entry.letter.origin == entry.queue.queue and entry.letter.doubt is not None
+        counts["assumed_origin"] += is_assumed and not entry.queue.default_origin
     append_audit(tx, now, actor, "queue.imported", f"destination {source.queue.name}", after=json.dumps(+counts))
     return counts
 

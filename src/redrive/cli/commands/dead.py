@@ -195,6 +195,6 @@ def _error_table(session: Session, groups: Sequence[ErrorGroup]) -> None:
 
 
 command(group, "list", options=FILTERS)(list_)
-command(group, "show")(show)
+command(group, "show", settings=("tenant",))(show)
 command(group, "count", options=FILTERS)(count)
 command(group, "errors", options=FILTERS)(errors)

@@ -69,6 +69,11 @@ def _report(session: Session, queue: QueueSettings, counts: Mapping[str, int]) -
     for what, text in _NOTES.items():
         if counts[what]:
             out.note(f"{counts[what]:,} {text}")
+    if counts["assumed_origin"]:
+        out.warn(
+            f"{counts['assumed_origin']:,} do not name the queue in which they failed, so it was inferred; "
+            f"if other services use {queue.dead}, configure their queues and import again before you replay"
+        )
     if not counts["imported"]:
         return
     if queue.dead:

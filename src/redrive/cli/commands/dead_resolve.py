@@ -150,4 +150,4 @@ def correct(
 group = dead.group
 command(group, "discard", settings=("actor",), options=SELECTION)(discard)
 command(group, "approve-discard", settings=("actor",), options=SELECTION)(approve_discard)
-command(group, "correct", settings=("actor",))(correct)
+command(group, "correct", settings=("actor", "tenant"))(correct)

@@ -331,8 +331,8 @@ def release(session: Session, delivery: Id, reason: Reason) -> int | None:
 
 
 command(group, "list", options=LIST_FILTERS)(list_)
-command(group, "show", settings=("actor",))(show)
-command(group, "timeline")(timeline)
-command(group, "hold", settings=("actor",))(hold)
-command(group, "release", settings=("actor",))(release)
+command(group, "show", settings=("actor", "tenant"))(show)
+command(group, "timeline", settings=("tenant",))(timeline)
+command(group, "hold", settings=("actor", "tenant"))(hold)
+command(group, "release", settings=("actor", "tenant"))(release)
 command(group, "cancel", settings=("actor",), options=LIST_FILTERS)(cancel_selection)

@@ -253,10 +253,10 @@ def rules(
 
 
 command(group, "create", settings=("actor",), options={**SELECTION, **PACING})(create)
-command(group, "list")(list_)
-command(group, "show")(show)
-command(group, "items")(items)
-command(group, "diff")(diff)
-command(group, "approve", settings=("actor",))(approve)
-command(group, "reject", settings=("actor",))(reject)
+command(group, "list", settings=("tenant",))(list_)
+command(group, "show", settings=("tenant",))(show)
+command(group, "items", settings=("tenant",))(items)
+command(group, "diff", settings=("tenant",))(diff)
+command(group, "approve", settings=("actor", "tenant"))(approve)
+command(group, "reject", settings=("actor", "tenant"))(reject)
 command(group, "rules", settings=("actor",))(rules)

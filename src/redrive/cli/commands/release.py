@@ -197,10 +197,10 @@ def _interruptible() -> Iterator[threading.Event]:
         signal.signal(signal.SIGINT, before)
 
 
-command(group, "start", settings=("actor",))(start)
-command(group, "watch")(watch)
-command(group, "halt", settings=("actor",))(halt)
-command(group, "resume", settings=("actor",))(resume)
-command(group, "set-rate", settings=("actor",))(set_rate)
-command(group, "end", settings=("actor",))(end)
-command(group, "report")(report)
+command(group, "start", settings=("actor", "tenant"))(start)
+command(group, "watch", settings=("tenant",))(watch)
+command(group, "halt", settings=("actor", "tenant"))(halt)
+command(group, "resume", settings=("actor", "tenant"))(resume)
+command(group, "set-rate", settings=("actor", "tenant"))(set_rate)
+command(group, "end", settings=("actor", "tenant"))(end)
+command(group, "report", settings=("tenant",))(report)

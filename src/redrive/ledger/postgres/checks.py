@@ -61,6 +61,9 @@ def look(url: PostgresUrl, environment: str) -> Iterator[Finding]:
         yield checks.ok("server", f"PostgreSQL {server.version}, {server.encoding}, user {server.user}")
         if server.standby:
             yield checks.failed("standby", "this server is a read-only standby", "point the ledger URL at the primary")
+        elif _rows(conn, url, "check_commits_blocked")[0][0]:
+            problem = "commits wait for a synchronous standby, but none is connected"
+            yield checks.failed("replication", problem, "start the standby, or clear synchronous_standby_names")
         elif standbys := _rows(conn, url, "check_standbys"):
             yield _replication(standbys)
         yield from _settings(dict(_rows(conn, url, "check_settings")))

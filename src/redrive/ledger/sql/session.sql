@@ -115,6 +115,11 @@ FROM pg_stat_replication r JOIN pg_stat_activity a USING (pid)
 WHERE a.datid IS NULL AND r.application_name NOT IN ('pg_basebackup', 'pg_receivewal')
 ORDER BY 1
 
+-- name: check_commits_blocked (postgres)
+-- Whether commits wait for a synchronous standby although none is connected.
+SELECT current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') <> 'local'
+       AND NOT EXISTS (SELECT FROM pg_stat_replication r WHERE coalesce(r.sync_state IN ('sync', 'quorum'), true))
+
 -- name: check_sequences (postgres)
 -- Each sequence, whether it is behind its table, and the statement that advances it. pg_sequences shows no value for a
 -- sequence that is unused or was restarted, so nextval reads that one. The identity table includes deleted deliveries,
