@@ -235,7 +235,9 @@ def test_a_schedule_of_unknown_ownership_is_not_changed_under_a_selected_tenant(
 
 def test_a_tenants_destination_does_not_take_over_a_filter_on_jobs(world, cli):
     policy = Policy(max_attempts=1, max_age="1d")
-    job = world.app.enqueue("mail", {}, key="welcome", destination="acme-hooks", policy=policy, allow_unknown=True).id
+    job = world.app.enqueue(
+        "mail", {}, key="welcome", destination="acme-hooks", policy=policy, allow_unknown=True
+    ).delivery_id
 
     def listed(*options):
         return run("delivery", "list", "--destination", "acme-hooks", *options, "-o", "jsonl")
