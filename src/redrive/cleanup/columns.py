@@ -113,7 +113,26 @@ def condition(sql: str | None) -> ColumnElement[bool]:
 
     The table that the SQL refers to must be the only one in the innermost FROM clause.
     """
-    return sa.true() if sql is None else sa.literal_column(f"({sql}\n)")  # the newline ends a trailing comment
+    return sa.true() if sql is None else expression(sql)
+
+
+def expression(sql: str, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:
+    """Convert raw SQL from a policy to an expression. Its table must be the only one in the innermost FROM clause."""
+    return sa.literal_column(f"({sql}\n)", kind)  # the newline ends a trailing comment
+
+
+def scoped(sql: str, row: Any, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:
+    """Evaluate raw SQL on one row of an enclosing query, even if that row has an alias or is joined to other tables."""
+    name = row.element.name if isinstance(row, sa.Alias) else row.name
+    own = sa.select(*row.c).correlate(row).subquery(name)
+    return sa.select(expression(sql, kind)).select_from(own).scalar_subquery()
+
+
+def on_row(sql: str | None, row: sa.FromClause, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:
+    """Evaluate raw SQL on an alias, or on the only table in the innermost FROM clause. None becomes true."""
+    if sql is None:
+        return sa.true()
+    return scoped(sql, row, kind) if isinstance(row, sa.Alias) else expression(sql, kind)
 
 
 def any_row(table: sa.FromClause, *conditions: ColumnElement[bool]) -> ColumnElement[bool]:

@@ -7,19 +7,22 @@ names begin with a digit so that SQLAlchemy never mistakes one for a column's ne
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy import ColumnElement, FromClause, and_, func, or_
 
 from redrive.cleanup import holds
-from redrive.cleanup.columns import TEXT, any_row, comparable, condition, equal, filtered, parameter, read
-from redrive.cleanup.graph import Graph, Link, Node, Protection, Reference, TenantPath
+from redrive.cleanup.columns import TEXT, any_row, condition, equal, filtered, on_row, parameter
+from redrive.cleanup.graph import Graph, Link, Node, Owner, Protection, Reference, TenantPath
 from redrive.cleanup.identifiers import folded
+from redrive.cleanup.joins import Test, among, any_owner, fenced, joined, paired
 from redrive.cleanup.policy import PERIOD_UNITS, SHORTEST, RowHold, Tenants, last_name
 from redrive.cleanup.times import EARLIEST, before, since, unless
 
-Test = ColumnElement[bool]
+__all__ = ["AS_OF", "Conditions", "Test", "among"]
+
 AS_OF: Final = sa.bindparam("1as_of", type_=sa.BigInteger())
 """The instant from which retention periods are counted back."""
 
@@ -34,29 +37,32 @@ class Conditions:
         """The batch's tenant, as a parameter."""
         if graph.tenant is not None:
             self.tenant = parameter(self.tenant_column(), "1tenant")
-        self.by_source: list[tuple[Node, Protection, Test]] = []
-        """The tests of each hold source, on the row itself or on a descendant."""
+        self.by_source: list[tuple[Node | Owner, Protection, Test]] = []
+        """The tests of each hold source, on the row itself, a row that its deletion affects, or an owner of either."""
         self.held: list[Test] = []
         self.blocked: list[tuple[str, Test]] = []
         """The other tests, each with the table that blocks the row."""
-        for node in graph.nodes:
+        for node in graph.affected_nodes:
             self._add(node)
         self.free = and_(sa.true(), *(~test for test in self.held), *(~test for _, test in self.blocked))
         """True if the row is neither held nor blocked."""
 
     def _add(self, node: Node) -> None:
         rows = self._graph.table(node.table) if node.path else self.table
-        # A table of the same name in another schema would hide the swept table from subqueries.
+        # The same table, or its namesake in another schema, would hide the swept table from subqueries.
         hides_root = node.path and last_name(node.table) == last_name(self._graph.root.table)
         row = rows.alias() if hides_root else rows
         for protection in node.protections:
-            tests = holds.held(self._graph, node, protection, row, self.tenant_of(row, protection.tenant, fold=True))
-            if protection.same_tenant is not None:
-                tests.append(folded(row.c[protection.same_tenant]).is_distinct_from(folded(self.tenant)))
+            tests = self._held(node, protection, row)
             if node.path:
                 tests = [self._any_descendant(node, row, or_(*tests))]
             self.held += tests
             self.by_source.append((node, protection, or_(*tests)))
+        for owner in node.owners:
+            for protection in owner.protections:
+                inherited = any_owner(self._graph, row, owner.path, partial(self._is_held, owner, protection))
+                self.held.append(self._any_descendant(node, row, inherited))
+                self.by_source.append((owner, protection, self.held[-1]))
         if node.retentions:
             self.blocked.append((node.table, self._any_descendant(node, row, self._retained(node, row))))
         for reference in node.references:
@@ -65,6 +71,17 @@ class Conditions:
                 self.held.append(test)
             else:
                 self.blocked.append((reference.link.table, test))
+
+    def _held(self, node: Node | Owner, protection: Protection, row: FromClause) -> list[Test]:
+        """Return the conditions under which one source holds a row. Any one is sufficient."""
+        if protection.same_tenant is None:
+            return holds.held(self._graph, node, protection, row, self.tenant_of(row, protection.tenant, fold=True))
+        own = self.tenant_of(row, protection.tenant or TenantPath((), protection.same_tenant), fold=True)
+        tenant = folded(self.tenant)
+        return [*holds.held(self._graph, node, protection, row, tenant), own.is_distinct_from(tenant)]
+
+    def _is_held(self, owner: Owner, protection: Protection, row: FromClause) -> Test:
+        return or_(*self._held(owner, protection, row))
 
     def _retained(self, node: Node, row: FromClause) -> Test:
         """Build the SQL condition that a child row must be kept under its own table's retention policies.
@@ -91,7 +108,7 @@ class Conditions:
         for node in reference.unless:
             matches = other.c[labels[node].name] if node in labels else sa.true()
             stays.append(unless(and_(matches, self._descends_from_root(node, other))))
-        return any_row(other, _joined(reference.link, other, row), *stays)
+        return any_row(other, joined(reference.link, other, row), *stays)
 
     def unflagged(self, node: Node, row: FromClause) -> Iterator[Test]:
         """Yield the tests that a row is not held by its own columns."""
@@ -106,13 +123,13 @@ class Conditions:
         tables, joins = [top], []
         for link in links:
             tables.append(filtered(self._graph.table(link.table), condition(link.where)))
-            joins.append(_joined(link, tables[-1], tables[-2]))
+            joins.append(joined(link, tables[-1], tables[-2]))
         return tables, joins
 
     def _below_root(self, tables: Sequence[FromClause], *tests: Test) -> Test:
         if len(tables) == 1:
             return and_(*tests)
-        return sa.exists(_fenced(sa.select(1).where(*tests).correlate_except(*tables[1:])))
+        return sa.exists(fenced(sa.select(1).where(*tests).correlate_except(*tables[1:])))
 
     def _any_descendant(self, node: Node, row: FromClause, test: Test) -> Test:
         """Build the SQL condition that a swept row has a descendant in ``node``'s table that satisfies ``test``.
@@ -124,14 +141,14 @@ class Conditions:
         *upper, link = node.path
         tables, joins = self._descend(self.table, upper)
         return self._below_root(
-            tables, *joins, any_row(row, _joined(link, row, tables[-1]), condition(link.where), test)
+            tables, *joins, any_row(row, joined(link, row, tables[-1]), on_row(link.where, row), test)
         )
 
     def _descends_from_root(self, node: Node, row: FromClause) -> Test:
         if not node.path:
             return and_(*(row.c[name] == self.table.c[name] for name in self._graph.key))
         tables, joins = self._descend(self.table, node.path[:-1])
-        return self._below_root(tables, *joins, _joined(node.path[-1], row, tables[-1]))
+        return self._below_root(tables, *joins, joined(node.path[-1], row, tables[-1]))
 
     def under(self, node: Node, row: FromClause, roots: Test) -> Test:
         """Build the SQL condition that ``row`` descends from a row of the swept table that satisfies ``roots``.
@@ -141,7 +158,7 @@ class Conditions:
         *upper, link = node.path
         top = sa.select(*(self.table.c[name] for name in node.path[0].referred)).where(roots).correlate(None)
         tables, joins = self._descend(top.subquery(), upper)
-        return among(_paired(link, row, tables[-1]), *joins)
+        return among(paired(link, row, tables[-1]), *joins)
 
     # Tenants
 
@@ -153,7 +170,7 @@ class Conditions:
 
     def _ascend(self, row: FromClause, path: TenantPath) -> tuple[list[FromClause], list[Test]]:
         tables: list[FromClause] = [self._graph.table(link.parent).alias() for link in path.links]
-        return tables, list(map(_joined, path.links, [row, *tables], tables))
+        return tables, list(map(joined, path.links, [row, *tables], tables))
 
     def tenant_of(self, row: FromClause, path: TenantPath | None, *, fold: bool = False) -> ColumnElement[Any]:
         """Build the SQL expression for a row's tenant, following the foreign keys in ``path``.
@@ -177,7 +194,7 @@ class Conditions:
         parents = sa.select(*(tables[0].c[name] for name in link.referred)).correlate_except(*tables)
         own = sa.tuple_(*(self.table.c[name] for name in link.columns))
         parents = parents.where(*joins[1:], tables[-1].c[path.column] == tenant)
-        return own.in_(_fenced(parents) if joins[1:] else parents)
+        return own.in_(fenced(parents) if joins[1:] else parents)
 
     def cutoff(
         self, periods: Tenants | None, tenant: ColumnElement[Any], default: ColumnElement[int]
@@ -201,34 +218,6 @@ class Conditions:
         return func.coalesce(
             *(earliest.where(one).scalar_subquery() for one in matches), default, type_=sa.BigInteger()
         )
-
-
-def among(pairs: Sequence[tuple[ColumnElement[Any], ColumnElement[Any]]], *where: Test) -> Test:
-    """Test whether the left columns equal the right columns of any row that matches ``where``."""
-    cast = [(one, other) if comparable(one.type, other.type) else (read(one), read(other)) for one, other in pairs]
-    left, right = zip(*cast, strict=True)
-    return sa.tuple_(*left).in_(_fenced(sa.select(*right).where(*where).correlate(None)))
-
-
-def _fenced(query: Any) -> Any:
-    """Add ``OFFSET 0`` to a subquery, so that PostgreSQL plans it separately from the outer query.
-
-    Once PostgreSQL merges it into a semi-join or anti-join, planning time grows exponentially with its tables.
-    """
-    return query.offset(0)
-
-
-def _joined(link: Link, child: FromClause, parent: FromClause) -> Test:
-    # With the parent on the left, SQLite uses the same collation as it does for the foreign key.
-    return and_(*(equal(referred, own) for own, referred in _paired(link, child, parent)))
-
-
-def _paired(link: Link, child: FromClause, parent: FromClause) -> list[tuple[ColumnElement[Any], ColumnElement[Any]]]:
-    """Return each of the child's columns with the parent's value for it."""
-    return [
-        (child.c[own], sa.cast(parent.c[referred], TEXT) if own in link.as_text else parent.c[referred])
-        for own, referred in link.pairs
-    ]
 
 
 def _big(number: int) -> ColumnElement[int]:

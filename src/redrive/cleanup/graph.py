@@ -2,6 +2,7 @@
 
 The swept table is the root of a tree. Declared children and cascading foreign keys are its branches, so a table appears
 once for each path that leads to it. Any other foreign key into the tree is a reference, which blocks the deletion.
+Each node also lists its owners: the tables above it, inside or outside the tree, whose legal holds protect its rows.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
+from typing import NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy.types import NullType
@@ -44,6 +46,11 @@ class TenantPath:
     links: tuple[Link, ...]
     column: str
 
+    @property
+    def steps(self) -> tuple[Step, ...]:
+        """One step for each link."""
+        return tuple(Step((link,)) for link in self.links)
+
 
 @dataclass(frozen=True, slots=True)
 class Protection:
@@ -56,7 +63,49 @@ class Protection:
     tenant: TenantPath | None
     """Set if the row's tenant may differ from the batch's tenant."""
     same_tenant: str | None = None
-    """A column that must contain the batch's tenant. Otherwise the guard misses the row, which then counts as held."""
+    """A column that must contain the batch's tenant. Otherwise the guard misses the row, which then counts as held.
+
+    It is at the end of ``tenant`` if that is set, and on the row itself otherwise.
+    """
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One step from a row to its owners: a link to another table, or all links within the row's own table."""
+
+    links: tuple[Link, ...]
+    recursive: bool = False
+    """Whether the links stay within one table, and are followed to any depth."""
+
+    @property
+    def parent(self) -> str:
+        """The owners' table."""
+        return self.links[0].parent
+
+
+@dataclass(frozen=True, slots=True)
+class Owner:
+    """The rows that own a node's rows by one path, and the legal holds that they pass down."""
+
+    path: tuple[Step, ...]
+    protections: tuple[Protection, ...]
+
+    @property
+    def table(self) -> str:
+        """The table at the end of the path."""
+        return self.path[-1].parent
+
+
+class InheritedHold(NamedTuple):
+    """A hold source on the table ``owner`` that also protects rows of ``table``, through their ``columns``."""
+
+    table: str
+    columns: tuple[str, ...]
+    owner: str
+    holds: Holds | RowHold
+
+    def __str__(self) -> str:
+        return f"{self.table}.{', '.join(self.columns)} inherits holds from {self.owner} ({self.holds})"
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,6 +145,14 @@ class Node:
     retentions: list[Retention] = field(default_factory=list)
     references: list[Reference] = field(default_factory=list)
     children: list[Node] = field(default_factory=list)
+    owners: list[Owner] = field(default_factory=list)
+    altered: list[Node] = field(default_factory=list)
+    """Rows that can be held, and whose reference to this node the database would reset. They are not deleted."""
+
+    @property
+    def can_be_held(self) -> bool:
+        """Whether any hold source protects these rows, directly or through an owner."""
+        return bool(self.protections or self.owners)
 
     def walk(self) -> Iterator[Node]:
         """Yield this node and its descendants, parents first."""
@@ -132,6 +189,31 @@ class Graph:
         return list(self.root.walk())
 
     @cached_property
+    def affected_nodes(self) -> list[Node]:
+        """All nodes, followed by the rows that can be held and would have a column reset."""
+        return [*self.nodes, *(altered for node in self.nodes for altered in node.altered)]
+
+    @cached_property
+    def inherited_holds(self) -> list[InheritedHold]:
+        """The hold sources that protect affected rows through their owners."""
+        sources = (
+            InheritedHold(node.table, link.columns, owner.table, protection.holds)
+            for node in self.affected_nodes
+            for owner in node.owners
+            for link in owner.path[0].links
+            for protection in owner.protections
+        )
+        return list(dict.fromkeys(sources))
+
+    @cached_property
+    def owner_links(self) -> list[Link]:
+        """The links that batches follow from affected rows to their owners, and on to the owners' tenants."""
+        owners = [owner for node in self.affected_nodes for owner in node.owners]
+        links = [link for owner in owners for step in owner.path for link in step.links]
+        links += [link for owner in owners for path in self.tenant_paths(owner) for link in path.links]
+        return list(dict.fromkeys(links))
+
+    @cached_property
     def guards(self) -> list[Holds]:
         """The legal hold and retention period tables that need a trigger, so that writes to them wait for a running
         batch.
@@ -139,10 +221,11 @@ class Graph:
         If an entry has a ``tenant`` column, a write waits only for that tenant's batches.
         """
         found = []
-        for node in self.nodes:
-            for one in node.protections:
+        for node in self.affected_nodes:
+            for one in (*node.protections, *(inherited for owner in node.owners for inherited in owner.protections)):
                 if isinstance(one.holds, Holds):
-                    found.append(self._guard(one.holds.table, None if one.tenant else one.holds.tenant))
+                    any_tenant = one.tenant and not one.same_tenant
+                    found.append(self._guard(one.holds.table, None if any_tenant else one.holds.tenant))
             for rule in node.retentions if node.path else [Retention(self.policy, None)]:
                 if periods := rule.policy.periods:
                     found.append(self._guard(periods.table, None if rule.tenant else periods.column))
@@ -155,20 +238,22 @@ class Graph:
 
     @cached_property
     def locked_nodes(self) -> list[Node]:
-        """The descendant tables whose rows a batch must lock, parents first.
+        """The descendant and altered tables whose rows a batch must lock, parents first.
 
         A concurrent change to these rows, such as a new legal hold, could make the deletion wrong.
         """
         exempt = {other for node in self.nodes for one in node.references for other in one.unless}
         return [
             node
-            for node in self.nodes[1:]
-            if node.protections or node.retentions or node.references or node.children or node in exempt
+            for node in self.affected_nodes[1:]
+            if node.can_be_held or node.retentions or node.references or node.children or node.altered or node in exempt
         ]
 
-    def tenant_paths(self, node: Node) -> list[TenantPath]:
+    def tenant_paths(self, node: Node | Owner) -> list[TenantPath]:
         """Return the foreign-key paths by which a batch looks up the tenant of a row in ``node``'s table."""
-        paths = [one.tenant for one in node.protections] + [one.tenant for one in node.retentions]
+        paths = [one.tenant for one in node.protections]
+        if isinstance(node, Node):
+            paths += [one.tenant for one in node.retentions]
         return [path for path in dict.fromkeys(paths if node.path else [self.tenant, *paths]) if path]
 
     @cached_property
@@ -182,13 +267,14 @@ class Graph:
         plain = self.is_postgres and self.policy.deletes and self.policy.function is None and len(self.key) == 1
         held_by_key = all(set(one.names) <= set(self.key) and not one.tenant for one in root.protections)
         linked = root.children or any(not one.is_hold for one in root.references) or (self.tenant and self.tenant.links)
-        return plain and held_by_key and not linked
+        return plain and held_by_key and not (linked or root.owners or root.altered)
 
     def locked_tables(self) -> list[str]:
         """Return the tables in which batches lock rows, which requires the UPDATE privilege on PostgreSQL."""
         if self.single_statement:
             return []
-        hops = [link.parent for node in self.nodes for path in self.tenant_paths(node) for link in path.links]
+        hops = [link.parent for node in self.affected_nodes for path in self.tenant_paths(node) for link in path.links]
+        hops += [link.parent for link in self.owner_links]
         return list(dict.fromkeys([self.root.table, *(node.table for node in self.locked_nodes), *hops]))
 
     def indexes(self) -> list[tuple[str, tuple[str, ...], int]]:
@@ -226,7 +312,12 @@ class Graph:
 
     @cached_property
     def _hold_terms(self) -> set[str]:
-        return {_term(node.table, one.holds) for node in self.nodes for one in node.protections}
+        sources = [(node.table, protection.holds) for node in self.nodes for protection in node.protections]
+        for node in self.affected_nodes[len(self.nodes) :]:
+            sources += [(f"{node.table} reset", protection.holds) for protection in node.protections]
+        for table, columns, owner, holds in self.inherited_holds:
+            sources.append((f"{last_name(table)}({','.join(columns)}) owned by {last_name(owner)}", holds))
+        return {_term(table, holds) for table, holds in sources}
 
     # Kept for callers of earlier releases
 

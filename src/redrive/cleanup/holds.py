@@ -10,15 +10,15 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, and_, func, or_
 
 from redrive._compat import lazy_names
-from redrive.cleanup.columns import any_row, comparable, condition
-from redrive.cleanup.graph import Graph, Node, Protection
+from redrive.cleanup.columns import any_row, comparable, on_row
+from redrive.cleanup.graph import Graph, Node, Owner, Protection
 from redrive.cleanup.identifiers import folded, may_be_uuid, normalised
 from redrive.cleanup.policy import Holds, RowHold, as_tuple
 from redrive.cleanup.times import has_passed, is_false, is_true, is_unset, unless
 
 
 def held(
-    graph: Graph, node: Node, protection: Protection, rows: sa.FromClause, tenant: ColumnElement[Any]
+    graph: Graph, node: Node | Owner, protection: Protection, rows: sa.FromClause, tenant: ColumnElement[Any]
 ) -> list[ColumnElement[bool]]:
     """Return the conditions under which a source holds a row. Any one is sufficient, and none is ever NULL.
 
@@ -45,15 +45,15 @@ def held(
 def flagged(hold: RowHold, rows: sa.FromClause, unit: str | None) -> ColumnElement[bool]:
     """Test whether a row is held by its own columns."""
     if hold.column is None:
-        return _not_false(hold.where)
+        return _not_false(hold.where, rows)
     column = rows.c[hold.column]
-    return and_(unless(or_(is_unset(column), has_passed(column, unit))), _not_false(hold.where))
+    return and_(unless(or_(is_unset(column), has_passed(column, unit))), _not_false(hold.where, rows))
 
 
 def open_holds(graph: Graph, holds: Holds, unit: str | None) -> sa.FromClause:
     """Select the holds that are in force."""
     table = graph.table(holds.table)
-    tests = [_not_false(holds.where)]
+    tests = [_not_false(holds.where, table)]
     if holds.released is not None:
         tests.append(is_open(table.c[holds.released], unit))
     if holds.active is not None:
@@ -77,7 +77,7 @@ def applies_to(holds: Holds, cases: sa.FromClause, tenant: ColumnElement[Any]) -
 
 def names_row(
     graph: Graph,
-    node: Node,
+    node: Node | Owner,
     protection: Protection,
     rows: sa.FromClause,
     cases: sa.FromClause,
@@ -125,8 +125,8 @@ def _listed(
     return sa.case((and_(*only_if, listed), sa.true()), else_=sa.false())
 
 
-def _not_false(where: str | None) -> ColumnElement[bool]:
-    return sa.true() if where is None else func.coalesce(condition(where), sa.true())
+def _not_false(where: str | None, row: sa.FromClause) -> ColumnElement[bool]:
+    return sa.true() if where is None else func.coalesce(on_row(where, row), sa.true())
 
 
 __getattr__ = lazy_names(__name__, "redrive.cleanup.legacy", "unheld")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 import sqlalchemy as sa
@@ -13,6 +13,13 @@ from redrive.cleanup.policy import Child, RetentionPolicy, Via, as_tuple
 from redrive.cleanup.references import Catalog, ForeignKey
 from redrive.cleanup.validation import check_columns, check_condition, check_tenant
 from redrive.errors import ConfigError
+
+
+def lineages(children: Sequence[Child]) -> Iterator[tuple[Child, ...]]:
+    """Yield each declared child at any depth, preceded by the children above it."""
+    for child in children:
+        yield (child,)
+        yield from ((child, *lineage) for lineage in lineages(child.children))
 
 
 def declared_path(catalog: Catalog, policy: RetentionPolicy, lineage: Sequence[Child]) -> tuple[Link, ...]:

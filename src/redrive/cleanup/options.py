@@ -268,10 +268,20 @@ def _timeout(raw: timedelta | float | str, option: str) -> int:
     return found
 
 
-def _identifier(value: object, option: str) -> str:
+def _qualified(max_parts: int) -> _Reader:
+    """Return a reader for one name or a list of names, each with up to ``max_parts`` parts separated by dots."""
+
+    def read(raw: object, option: str) -> tuple[str, ...]:
+        names = raw if isinstance(raw, list | tuple) else [raw]
+        return tuple(_identifier(name, option, max_parts) for name in names)
+
+    return read
+
+
+def _identifier(value: object, option: str, max_parts: int = 1) -> str:
     """Validate a column name, or a table name with an optional schema."""
     parts = value.split(".") if isinstance(value, str) else []
-    most = 2 if option.endswith("table") else 1
+    most = 2 if option.endswith("table") else max_parts
     if not 1 <= len(parts) <= most or not all(map(_NAME.fullmatch, parts)):
         raise InvalidInput(
             f"{option} is not a valid name",
@@ -340,6 +350,7 @@ _READERS: Final[Mapping[str, _Reader]] = {
     "max_attempts": _count(1000),
     "max_age": duration_us,
     "rate": _rate,
+    "not_owned_by": _qualified(3),
 }
 
 

@@ -218,6 +218,8 @@ class RetentionPolicy:
     """The age budget of each partition. Defaults to one year."""
     rate: Rate | None = None
     """The maximum rate at which rows are removed, across all workers."""
+    not_owned_by: tuple[str, ...] = ()
+    """Referring columns through which no legal hold is inherited, as ``column`` or ``table.column``."""
 
     @property
     def key_columns(self) -> tuple[str, ...]:
@@ -349,7 +351,7 @@ _UNVERSIONED: Final = frozenset(
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate"}
 )
 _OMITTED_IF_UNSET: Final = frozenset(
-    {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers"}
+    {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers", "not_owned_by"}
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate"}
 )
 

@@ -162,6 +162,11 @@ class Catalog:
         # PostgreSQL repeats a foreign key for each partition of the table that it refers to.
         return [key for key in found if key.to == parts[0] or replace(key, to=parts[0]) not in found]
 
+    def resets(self, key: ForeignKey) -> bool:
+        """Return whether deleting a referred row resets the key's columns, so that the referring row stays."""
+        nullable = key.action == "SET NULL" and not set(key.columns) <= self.required(key.table)
+        return nullable or key.action == "SET DEFAULT"
+
     def of(self, table: str) -> list[ForeignKey]:
         """Return the foreign keys that apply to rows of a table, including those declared on single partitions."""
         tables = {*self.parts(table), *self.partition_of(table)}

@@ -18,8 +18,9 @@ from sqlalchemy.dialects.postgresql import aggregate_order_by, array
 
 from redrive.cleanup import times
 from redrive.cleanup.columns import NUMBERS, TEXT, any_row, condition, equal, is_typed, parameter, read, table_of, uncut
-from redrive.cleanup.conditions import Conditions, Test, among
-from redrive.cleanup.graph import Graph
+from redrive.cleanup.conditions import Conditions
+from redrive.cleanup.graph import Graph, Node, Step
+from redrive.cleanup.joins import Test, owners
 from redrive.cleanup.policy import Child, RetentionPolicy, as_tuple
 from redrive.cleanup.schema import read_schema
 from redrive.cleanup.scope import ALL_ROWS, Counts, Key, Place, Scope, Value
@@ -91,7 +92,10 @@ class Rows:
 
     @cached_property
     def locks(self) -> list[Any]:
-        """Statements that lock the other rows on which removing ``keys`` depends: descendants and tenant paths."""
+        """Statements that lock the other rows on which removing ``keys`` depends.
+
+        These are descendants, rows whose column would be reset, owners, and the rows on the paths to their tenants.
+        """
         graph, found = self.graph, []
         for node in (graph.root, *graph.locked_nodes):
             table, which = self._table, self.among_keys
@@ -102,14 +106,18 @@ class Rows:
                     self.conditions.under(node, table, which), condition(None if link.enforced else link.where)
                 )
                 found.append(_locked(sa.select(1).select_from(table).where(which)))
-            for path in graph.tenant_paths(node):
-                child, reached = table, which
-                for link in path.links:
-                    parent = graph.table(link.parent)
-                    reached = among([(parent.c[referred], child.c[own]) for own, referred in link.pairs], reached)
-                    found.append(_locked(sa.select(1).select_from(parent).where(reached), shared=True))
-                    child = parent
+            found += self._ancestor_locks(node, table, which)
         return [sa.select(sa.func.count()).select_from(query.subquery()) for query in found]
+
+    def _ancestor_locks(self, node: Node, table: sa.FromClause, which: Test) -> Iterator[Any]:
+        """Yield shared locks on the owners and tenant paths of a node's rows, from the rows upwards."""
+        paths = [path.steps for path in self.graph.tenant_paths(node)]
+        for owner in node.owners:
+            paths += [owner.path, *(owner.path + path.steps for path in self.graph.tenant_paths(owner))]
+        reached: dict[tuple[Step, ...], tuple[sa.FromClause, Test]] = {(): (table, which)}
+        for prefix in dict.fromkeys(path[: length + 1] for path in paths for length in range(len(path))):
+            parent, test = reached[prefix] = owners(self.graph, prefix[-1], *reached[prefix[:-1]])
+            yield _locked(sa.select(1).select_from(parent).where(test), shared=True)
 
     @built_once
     def still(self, scope: Scope) -> Any:

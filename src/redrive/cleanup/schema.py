@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final, NamedTuple
 
@@ -11,8 +11,9 @@ from sqlalchemy import Connection
 from redrive._compat import lazy_names
 from redrive.cleanup import identifiers, validation
 from redrive.cleanup.columns import has_columns
-from redrive.cleanup.graph import Graph, Link, Node, Protection, Reference, Retention, TenantPath
+from redrive.cleanup.graph import Graph, Link, Node, Owner, Protection, Reference, Retention, Step, TenantPath
 from redrive.cleanup.links import declared_path, tenant_path
+from redrive.cleanup.ownership import Ownership
 from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold, Via, as_tuple
 from redrive.cleanup.references import Catalog, ForeignKey
 from redrive.errors import ConfigError
@@ -67,6 +68,8 @@ class _Builder:
         self._holds = [one for each in (policy, *self._peers) for one in _declarations(each) if self._hold_is_here(one)]
         self._nullified: list[Link] = []
         self._size = 0
+        self._resolved: dict[tuple[str, int], Protection] = {}
+        self._ownership = Ownership(catalog, policy, self._peers, lambda table: bool(self._holds_on(table)))
 
     def build(self) -> Graph:
         catalog, policy = self._catalog, self._policy
@@ -111,13 +114,10 @@ class _Builder:
         if self._size > MAX_NODES:
             what = f"deleting from {self._policy.table} reaches other tables by more than {MAX_NODES} paths"
             raise ConfigError(what, param="children", hint="sweep the dependent tables instead, or use soft_delete")
-        self._catalog.columns(table)
-        node = Node(table, path, declared=lineage is not None)
-        applicable = (one for one in self._holds if self._shares_rows(one.policy, one.table, node))
-        node.protections = list(dict.fromkeys(self._protection(node, one) for one in applicable))
+        node = self._protected_node(table, path, declared=lineage is not None)
         if path:
             node.retentions = [
-                self._retention(node, one) for one in self._peers if self._shares_rows(one, one.table, node)
+                self._retention(node, one) for one in self._peers if self._shares_rows(one, one.table, table)
             ]
         if lineage is not None:
             for child in (lineage[-1] if lineage else self._policy).children:
@@ -165,8 +165,11 @@ class _Builder:
         if any(one.where is None and key.table in catalog.parts(one.table) for one in followed):
             return
         cascades = key.action == "CASCADE"
-        if key.action == "SET DEFAULT" or (key.action == "SET NULL" and set(key.columns) - catalog.required(key.table)):
+        if catalog.resets(key):
             self._nullified.append(link)
+            altered = self._protected_node(key.table, (*node.path, link), declared=False)
+            if altered.can_be_held:
+                node.altered.append(altered)
         elif cascades and not followed and key.to == node.table and not self._cannot_descend(node, key.table):
             node.children.append(self._node(key.table, (*node.path, link), None))
         elif cascades or self._policy.function is None:  # a function may remove the referring rows itself
@@ -203,44 +206,80 @@ class _Builder:
 
     # The rules that protect a node
 
-    def _shares_rows(self, policy: RetentionPolicy, table: str, node: Node) -> bool:
-        if self._catalog.overlap(table, node.table):
+    def _protected_node(self, table: str, path: tuple[Link, ...], *, declared: bool) -> Node:
+        """Build a node with its own and its inherited legal holds."""
+        self._catalog.columns(table)
+        node = Node(table, path, declared)
+        node.protections = list(dict.fromkeys(self._protection(node, source) for source in self._holds_on(table)))
+        for steps in self._ownership.paths(node) if self._holds else ():
+            for step in steps:
+                self._catalog.columns(step.parent)
+            inherited = (self._inherited(node, steps, source) for source in self._holds_on(steps[-1].parent))
+            node.owners.append(Owner(steps, tuple(dict.fromkeys(inherited))))
+        return node
+
+    def _holds_on(self, table: str) -> list[_Declaration]:
+        return [source for source in self._holds if self._shares_rows(source.policy, source.table, table)]
+
+    def _shares_rows(self, policy: RetentionPolicy, table: str, other: str) -> bool:
+        if self._catalog.overlap(table, other):
             return True
-        if self._catalog.is_view_of(table, node.table):
-            what = f"policy {policy.name} protects rows through the view {table}, which reads {node.table}"
+        if self._catalog.is_view_of(table, other):
+            what = f"policy {policy.name} protects rows through the view {table}, which reads {other}"
             raise ConfigError(what, param="table", hint=f"in {policy.name}, name the table and select rows with where")
         return False
 
-    def _protection(self, node: Node, declared: _Declaration) -> Protection:
+    def _resolve(self, table: str, declared: _Declaration) -> Protection:
+        """Validate a hold source for a table. If it is matched by tenant, the result has the declared tenant path."""
+        if (table, id(declared)) in self._resolved:
+            return self._resolved[table, id(declared)]
         catalog, (policy, lineage, _, holds) = self._catalog, declared
         if isinstance(holds, RowHold):
-            validation.check_row_hold(catalog, node.table, holds)
-            return Protection(holds, (), policy.unit, None)
-        key = catalog.primary_key(declared.table) if lineage else policy.key_columns
-        names = as_tuple(holds.names) or _named_by(holds, key, policy)
-        validation.check_hold_table(catalog, node.table, holds, names, policy.unit)
-        tenant = self._other_tenant(node, policy, declared_path(catalog, policy, lineage))
+            validation.check_row_hold(catalog, table, holds)
+            protection = Protection(holds, (), policy.unit, None)
+        else:
+            key = catalog.primary_key(declared.table) if lineage else policy.key_columns
+            names = as_tuple(holds.names) or _named_by(holds, key, policy)
+            validation.check_hold_table(catalog, table, holds, names, policy.unit)
+            tenant = tenant_path(catalog, policy, declared_path(catalog, policy, lineage))
+            protection = Protection(holds, names, policy.unit, tenant if holds.tenant else None)
+        return self._resolved.setdefault((table, id(declared)), protection)
+
+    def _protection(self, node: Node, declared: _Declaration) -> Protection:
+        protection = self._resolve(node.table, declared)
+        tenant = protection.tenant
+        if tenant == self._tenant_of(node):
+            return replace(protection, tenant=None)
         if tenant and not tenant.links and self._tenant:
             if node.path:
-                return Protection(holds, names, policy.unit, None, same_tenant=tenant.column)
-            if holds.tenant is not None:
-                both = f"{self._policy.tenant} and {policy.tenant}"
-                what = f"policies of {node.table} match holds by {both}: only one can be its tenant"
-                raise ConfigError(what, param="tenant", hint="use the same tenant in all of them")
-        return Protection(holds, names, policy.unit, tenant if holds.tenant else None)
+                return replace(protection, tenant=None, same_tenant=tenant.column)
+            both = f"{self._policy.tenant} and {declared.policy.tenant}"
+            what = f"policies of {node.table} match holds by {both}: only one can be its tenant"
+            raise ConfigError(what, param="tenant", hint="use the same tenant in all of them")
+        return protection
+
+    def _inherited(self, node: Node, steps: tuple[Step, ...], declared: _Declaration) -> Protection:
+        """Resolve a hold source on the owners of a node's rows.
+
+        If both tenant columns have the same name, owners are expected to belong to the batch's tenant, so that a new
+        hold waits for that tenant only. Otherwise it waits for the batches of all tenants.
+        """
+        protection = self._resolve(steps[-1].parent, declared)
+        tenant, ours = protection.tenant, self._tenant_of(node)
+        if tenant is None or ours is None or tenant.column != ours.column:
+            return protection
+        if (*steps, *tenant.steps) == ours.steps:
+            return replace(protection, tenant=None)
+        return replace(protection, tenant=tenant if tenant.links else None, same_tenant=tenant.column)
 
     def _retention(self, node: Node, policy: RetentionPolicy) -> Retention:
         validation.check_expiry(self._catalog, node.table, policy)
-        return Retention(policy, self._other_tenant(node, policy) if policy.periods else None)
+        tenant = tenant_path(self._catalog, policy) if policy.periods else None
+        return Retention(policy, None if tenant == self._tenant_of(node) else tenant)
 
-    def _other_tenant(self, node: Node, policy: RetentionPolicy, path: Sequence[Link] = ()) -> TenantPath | None:
-        """Return the foreign-key path by which ``policy`` finds the tenant of a row in ``node``'s table.
-
-        Return None if the policy being swept uses the same path, because the row then belongs to the batch's tenant.
-        """
-        theirs = tenant_path(self._catalog, policy, path)
-        ours = self._tenant and TenantPath((*reversed(node.path), *self._tenant.links), self._tenant.column)
-        return None if theirs == ours else theirs
+    def _tenant_of(self, node: Node) -> TenantPath | None:
+        """Return the path from a node's rows to the batch's tenant."""
+        return self._tenant and TenantPath((*reversed(node.path), *self._tenant.links), self._tenant.column)
 
 
 def _named_by(holds: Holds, key: tuple[str, ...], policy: RetentionPolicy) -> tuple[str, ...]:

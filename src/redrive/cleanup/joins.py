@@ -1,0 +1,106 @@
+"""SQL joins along the links between a sweep's tables."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import sqlalchemy as sa
+from sqlalchemy import ColumnElement, FromClause, and_, or_
+
+from redrive.cleanup.columns import TEXT, comparable, condition, equal, read, scoped
+from redrive.cleanup.graph import Graph, Link, Step
+
+Test = ColumnElement[bool]
+_Pairs = Sequence[tuple[ColumnElement[Any], ColumnElement[Any]]]
+
+
+def among(pairs: _Pairs, *where: Test) -> Test:
+    """Test whether the left columns equal the right columns of any row that matches ``where``."""
+    cast = [(one, other) if comparable(one.type, other.type) else (read(one), read(other)) for one, other in pairs]
+    left, right = zip(*cast, strict=True)
+    return sa.tuple_(*left).in_(fenced(sa.select(*right).where(*where).correlate(None)))
+
+
+def fenced(query: Any) -> Any:
+    """Add ``OFFSET 0`` to a subquery, so that PostgreSQL plans it separately from the outer query.
+
+    Once PostgreSQL merges it into a semi-join or anti-join, planning time grows exponentially with its tables.
+    """
+    return query.offset(0)
+
+
+def joined(link: Link, child: FromClause, parent: FromClause) -> Test:
+    """Test whether ``child`` refers to ``parent``. The link's ``where`` is not applied."""
+    # With the parent on the left, SQLite uses the same collation as it does for the foreign key.
+    return and_(*(equal(referred, own) for own, referred in paired(link, child, parent)))
+
+
+def paired(link: Link, child: FromClause, parent: FromClause) -> _Pairs:
+    """Return each of the child's columns with the parent's value for it."""
+    return [
+        (child.c[own], sa.cast(parent.c[referred], TEXT) if own in link.as_text else parent.c[referred])
+        for own, referred in link.pairs
+    ]
+
+
+# From a row up to its owners
+
+
+def any_owner(graph: Graph, row: FromClause, path: Sequence[Step], test: Callable[[FromClause], Test]) -> Test:
+    """Test whether following ``path`` from ``row`` leads to a row that satisfies ``test``."""
+    tables: list[FromClause] = []
+    tests: list[Test] = []
+    starts: Test = sa.true()
+    for position, step in enumerate(path):
+        if step.recursive and position:  # a recursive query can refer only to the tables of an enclosing query
+            tests.append(any_owner(graph, row, path[position:], test))
+            break
+        references = _references(step, row)
+        if step.recursive:
+            starts = or_(*(column.is_not(None) for column in references))
+            chain = _chain(graph, step, sa.select(*references).correlate(row))
+            tables.append(chain)
+            references = list(chain.c)
+        row = graph.table(step.parent).alias()
+        tables.append(row)
+        tests.append(_refers(step, references, row))
+    else:
+        tests.append(test(row))
+    return and_(starts, sa.exists(fenced(sa.select(1).select_from(*tables).where(*tests).correlate_except(*tables))))
+
+
+def owners(graph: Graph, step: Step, rows: FromClause, which: Test) -> tuple[FromClause, Test]:
+    """Return the table at the end of a step, and the test for the owners of those ``rows`` that match ``which``."""
+    parent = graph.table(step.parent)
+    if not step.recursive:
+        (link,) = step.links
+        pairs = [(parent.c[referred], rows.c[own]) for own, referred in link.pairs]
+        return parent, among(pairs, which, condition(link.where))
+    chain = _chain(graph, step, sa.select(*_references(step, rows)).select_from(rows).where(which).correlate(None))
+    owner, key = graph.table(step.parent).alias(), step.links[0].referred
+    unique = [(parent.c[name], owner.c[name]) for name in key]
+    return parent, among(unique, _refers(step, list(chain.c), owner))
+
+
+def _references(step: Step, row: FromClause) -> list[ColumnElement[Any]]:
+    """Return a row's referring columns for each link of a step. They are NULL if the link's ``where`` excludes it."""
+    return [
+        row.c[name] if link.where is None else sa.case((scoped(link.where, row), row.c[name]))
+        for link in step.links
+        for name in link.columns
+    ]
+
+
+def _refers(step: Step, references: Sequence[ColumnElement[Any]], parent: FromClause) -> Test:
+    values = iter(references)
+    return or_(*(and_(*(equal(parent.c[name], next(values)) for name in link.referred)) for link in step.links))
+
+
+def _chain(graph: Graph, step: Step, first: sa.Select[Any]) -> FromClause:
+    """Extend a query for references within a table by the references of the rows that they lead to, to any depth."""
+    labelled = (column.label(f"{number}reference") for number, column in enumerate(first.selected_columns))
+    chain = first.with_only_columns(*labelled).cte(recursive=True, nesting=True)
+    parent = graph.table(step.parent).alias()
+    following = sa.select(*_references(step, parent)).where(_refers(step, list(chain.c), parent))
+    return chain.union(following.correlate(None))

@@ -1,0 +1,133 @@
+"""Find the tables whose legal holds pass down to another table's rows.
+
+A row is owned by its declared parent in any policy, and by every row that it refers to with a foreign key that the
+database does not reset.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from redrive.cleanup.columns import has_columns
+from redrive.cleanup.graph import Link, Node, Step
+from redrive.cleanup.links import declared_path, lineages
+from redrive.cleanup.policy import RetentionPolicy, as_tuple
+from redrive.cleanup.references import Catalog
+from redrive.cleanup.validation import check_columns
+from redrive.errors import ConfigError
+
+MAX_STEPS: Final = 2000
+"""Maximum number of steps from a policy's tables towards tables with holds, summed over all paths."""
+
+
+class Ownership:
+    """The ownership links between tables, without those that ``policy`` lists in ``not_owned_by``."""
+
+    def __init__(
+        self,
+        catalog: Catalog,
+        policy: RetentionPolicy,
+        peers: Sequence[RetentionPolicy],
+        has_holds: Callable[[str], bool],
+    ) -> None:
+        self._catalog = catalog
+        self._policy = policy
+        self._has_holds = has_holds
+        self._declared = [(each, lineage) for each in (policy, *peers) for lineage in lineages(each.children)]
+        self._excluded: list[tuple[str, str]] = []
+        for name in policy.not_owned_by:
+            table, _, column = name.rpartition(".")
+            check_columns(catalog, table or policy.table, column)
+            self._excluded.append((table or policy.table, column))
+        self._links: dict[str, dict[Link, bool]] = {}
+        self._inherits: dict[str, bool] = {}
+        self._steps = 0
+
+    def paths(self, node: Node) -> Iterator[tuple[Step, ...]]:
+        """Yield each path from a node's table up to a table with holds.
+
+        The link by which the node was reached is left out, because the parent node is checked by itself.
+        """
+        for step in self._steps_from(node.table):
+            if step.recursive or not (node.path and self._same(step.links[0], node.path[-1])):
+                yield from self._extend((step,))
+
+    def _same(self, link: Link, other: Link) -> bool:
+        return set(link.pairs) == set(other.pairs) and link.parent in self._catalog.parts(other.parent)
+
+    def _extend(self, path: tuple[Step, ...]) -> Iterator[tuple[Step, ...]]:
+        self._steps += 1
+        if self._steps > MAX_STEPS:
+            what = f"the rows that {self._policy.name} deletes or changes inherit legal holds by too many paths"
+            raise ConfigError(what, param="not_owned_by", hint="list references that are not ownership in not_owned_by")
+        last = path[-1]
+        if self._has_holds(last.parent):
+            yield path
+        for step in self._steps_from(last.parent):
+            if step.recursive:
+                if not last.recursive:
+                    yield from self._extend((*path, step))
+            elif not self._closes_cycle(path, step):
+                yield from self._extend((*path, step))
+
+    def _closes_cycle(self, path: tuple[Step, ...], step: Step) -> bool:
+        """Return whether a step leads back to a table on the path, as a post's reference to its latest comment does.
+
+        Raises :class:`ConfigError` if the cycle has only cascades and declared children, which can nest to any depth.
+        """
+        links = [each.links[0] for each in (*path, step) if not each.recursive]
+        for position, link in enumerate(links):
+            if self._catalog.overlap(link.table, step.parent):
+                cycle = links[position:]
+                if all(self._links_from(member.table)[member] for member in cycle):
+                    names = ", ".join(f"{member.table}.{member.columns[0]}" for member in cycle)
+                    what = f"legal holds cannot be followed around the cycle of cascades and children {names}"
+                    hint = "list the reference that is not ownership in not_owned_by"
+                    raise ConfigError(what, param="not_owned_by", hint=hint)
+                return True
+        return False
+
+    def _steps_from(self, table: str) -> list[Step]:
+        """Return the steps from a table that can lead to holds. Its references to itself form one step."""
+        links = [link for link in self._links_from(table) if self._leads_to_holds(link.parent)]
+        loops = tuple(link for link in links if self._catalog.overlap(link.parent, table))
+        steps = [Step((link,)) for link in links if link not in loops]
+        return [*steps, Step(loops, recursive=True)] if loops else steps
+
+    def _leads_to_holds(self, table: str) -> bool:
+        if table not in self._inherits:
+            reached = [table]
+            for name in reached:
+                reached += {link.parent for link in self._links_from(name)}.difference(reached)
+            self._inherits[table] = any(map(self._has_holds, reached))
+        return self._inherits[table]
+
+    def _links_from(self, table: str) -> dict[Link, bool]:
+        """Return the links from a table to its owners, and for each whether deleting the owner deletes the row."""
+        if table not in self._links:
+            links: dict[Link, bool] = {}
+            for key in self._catalog.of(table):
+                if not self._catalog.resets(key):
+                    links[Link(table, key.columns, key.to, key.referred)] = key.action == "CASCADE"
+            for link in self._declared_links(table):
+                unconditional = Link(table, link.columns, link.parent, link.referred)
+                if link.where is None or unconditional not in links:
+                    links[link] = True
+            self._links[table] = {link: deletes for link, deletes in links.items() if not self._is_excluded(link)}
+        return self._links[table]
+
+    def _declared_links(self, table: str) -> Iterator[Link]:
+        catalog = self._catalog
+        for policy, lineage in self._declared:
+            if catalog.overlap(lineage[-1].table, table) and (
+                policy.database == self._policy.database
+                or all(has_columns(catalog.db, child.table, set(as_tuple(child.column))) for child in lineage)
+            ):
+                yield replace(declared_path(catalog, policy, lineage)[-1], table=table)
+
+    def _is_excluded(self, link: Link) -> bool:
+        return any(
+            column in link.columns and self._catalog.overlap(table, link.table) for table, column in self._excluded
+        )
