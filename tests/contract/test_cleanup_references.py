@@ -49,14 +49,13 @@ def test_a_child_that_refers_to_something_else_is_refused(swept: Swept) -> None:
 
 @pytest.mark.promise("sweep-keeps-what-is-held", "retention-check")
 @pytest.mark.full_except("sqlite")
-def test_neither_held_rows_nor_cases_go_as_children(swept: Swept) -> None:
+def test_a_hold_table_cannot_be_a_child(swept: Swept) -> None:
     swept.make()
     swept.do("ALTER TABLE note ADD COLUMN parent INTEGER REFERENCES note (id) ON DELETE CASCADE")
     swept.do("CREATE INDEX note_parent ON note (parent)")
     assert swept.findings(notes=NOTES) == {}
-    for table, column in (("note", "parent"), ("hold", "note")):
-        (found,) = swept.findings(notes={**NOTES, "children": [{"table": table, "column": column}]})
-        assert found.startswith(f"{table} cannot be a child")
+    (problem,) = swept.findings(notes={**NOTES, "children": [{"table": "hold", "column": "note"}]})
+    assert problem.startswith("hold cannot be a child")
 
 
 @pytest.mark.promise("sweep-dead-tenant", "sweep-keeps-what-is-held")

@@ -19,7 +19,7 @@ from redrive.cleanup.graph import Graph, Link, Node, Owner, Protection, Referenc
 from redrive.cleanup.identifiers import folded
 from redrive.cleanup.joins import Test, among, any_owner, fenced, joined, paired
 from redrive.cleanup.policy import PERIOD_UNITS, SHORTEST, RowHold, Tenants, last_name
-from redrive.cleanup.times import EARLIEST, before, since, unless
+from redrive.cleanup.times import before, is_missing, unless
 
 __all__ = ["AS_OF", "Conditions", "Test", "among"]
 
@@ -86,14 +86,14 @@ class Conditions:
     def _retained(self, node: Node, row: FromClause) -> Test:
         """Build the SQL condition that a child row must be kept under its own table's retention policies.
 
-        It is true if no such policy selects the row, or if the row has not expired under one that does.
+        It is true if such a policy selects the row, and the row has an age at which it has not expired.
         """
-        tests = [unless(or_(*(condition(one.policy.where) for one in node.retentions)))]
-        for one in node.retentions:
-            policy, age = one.policy, row.c[one.policy.age]
-            cutoff = self.cutoff(policy.periods, self.tenant_of(row, one.tenant), AS_OF - _big(policy.keep_us))
-            expired = and_(since(age, policy.unit, EARLIEST), before(age, policy.unit, cutoff))
-            tests.append(and_(func.coalesce(condition(policy.where), sa.false()), unless(expired)))
+        tests = []
+        for retention in node.retentions:
+            policy, age = retention.policy, row.c[retention.policy.age]
+            cutoff = self.cutoff(policy.periods, self.tenant_of(row, retention.tenant), AS_OF - _big(policy.keep_us))
+            removable = or_(is_missing(age, policy.unit), before(age, policy.unit, cutoff))
+            tests.append(and_(func.coalesce(on_row(policy.where, row), sa.false()), unless(removable)))
         return or_(*tests)
 
     def _referenced(self, reference: Reference, row: FromClause) -> Test:

@@ -110,7 +110,7 @@ class InheritedHold(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Retention:
-    """A policy of a child's own table. The child cannot be deleted before it expires under that policy."""
+    """A deleting policy of a child's own table. A child that it selects blocks its parent until the child expires."""
 
     policy: RetentionPolicy
     tenant: TenantPath | None
@@ -204,6 +204,11 @@ class Graph:
             for protection in owner.protections
         )
         return list(dict.fromkeys(sources))
+
+    @property
+    def retaining_tables(self) -> list[str]:
+        """The child tables whose own policies can block a deletion, unless they are in ``delete_unexpired``."""
+        return list(dict.fromkeys(node.table for node in self.nodes if node.retentions))
 
     @cached_property
     def owner_links(self) -> list[Link]:

@@ -351,6 +351,7 @@ _READERS: Final[Mapping[str, _Reader]] = {
     "max_age": duration_us,
     "rate": _rate,
     "not_owned_by": _qualified(3),
+    "delete_unexpired": _qualified(2),
 }
 
 

@@ -220,6 +220,8 @@ class RetentionPolicy:
     """The maximum rate at which rows are removed, across all workers."""
     not_owned_by: tuple[str, ...] = ()
     """Referring columns through which no legal hold is inherited, as ``column`` or ``table.column``."""
+    delete_unexpired: tuple[str, ...] = ()
+    """Child tables whose rows are deleted with their parent even if their own policies would keep them for longer."""
 
     @property
     def key_columns(self) -> tuple[str, ...]:
@@ -278,6 +280,8 @@ class RetentionPolicy:
         about += sorted(f"also {one.tenant} {terms(one.holds)}" for one in self.others)
         if self.where is not None:
             about += ["where", _escaped(self.where)]
+        if self.delete_unexpired:
+            about += ["delete_unexpired", *sorted(self.delete_unexpired)]
         if self.periods is not None:
             about += ["periods", terms(self.periods)]
         if self.function is not None:
@@ -351,7 +355,8 @@ _UNVERSIONED: Final = frozenset(
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate"}
 )
 _OMITTED_IF_UNSET: Final = frozenset(
-    {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers", "not_owned_by"}
+    {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers"}
+    | {"not_owned_by", "delete_unexpired"}
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate"}
 )
 

@@ -20,7 +20,7 @@ from redrive.cleanup import times
 from redrive.cleanup.columns import NUMBERS, TEXT, any_row, condition, equal, is_typed, parameter, read, table_of, uncut
 from redrive.cleanup.conditions import Conditions
 from redrive.cleanup.graph import Graph, Node, Step
-from redrive.cleanup.joins import Test, owners
+from redrive.cleanup.joins import Test, joined, owners
 from redrive.cleanup.policy import Child, RetentionPolicy, as_tuple
 from redrive.cleanup.schema import read_schema
 from redrive.cleanup.scope import ALL_ROWS, Counts, Key, Place, Scope, Value
@@ -140,7 +140,10 @@ class Rows:
         found = []
         for node in self.graph.deletion_order:
             table = self.graph.table(node.table)
-            which = self.conditions.under(node, table, self._confirmed), condition(node.path[-1].where)
+            link = node.path[-1]
+            which = [self.conditions.under(node, table, self._confirmed), condition(link.where)]
+            if link.table == link.parent:  # a row that refers to itself is deleted as the parent
+                which.append(times.unless(joined(link, table, table)))
             found.append(sa.delete(table).where(*which, *self.conditions.unflagged(node, table)))
         return found
 

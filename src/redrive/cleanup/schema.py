@@ -74,6 +74,10 @@ class _Builder:
     def build(self) -> Graph:
         catalog, policy = self._catalog, self._policy
         root = self._node(catalog.known_as(policy.table), (), ())
+        for table in policy.delete_unexpired:
+            if not any(node.path and node.table in catalog.parts(table) for node in root.walk()):
+                what = f"delete_unexpired lists {table}, but no rows of {table} are deleted with {policy.table}"
+                raise ConfigError(what, param="delete_unexpired", hint="correct the name, or add the table to children")
         key = policy.key_columns
         if catalog.is_partitioned(root.table) and not catalog.is_unique(root.table, key):
             wider = next((one for one in catalog.unique_keys(root.table) if set(key) < set(one)), ())
@@ -115,10 +119,9 @@ class _Builder:
             what = f"deleting from {self._policy.table} reaches other tables by more than {MAX_NODES} paths"
             raise ConfigError(what, param="children", hint="sweep the dependent tables instead, or use soft_delete")
         node = self._protected_node(table, path, declared=lineage is not None)
-        if path:
-            node.retentions = [
-                self._retention(node, one) for one in self._peers if self._shares_rows(one, one.table, table)
-            ]
+        if path and not any(table in self._catalog.parts(name) for name in self._policy.delete_unexpired):
+            peers = (peer for peer in self._peers if peer.deletes and self._shares_rows(peer, peer.table, table))
+            node.retentions = [self._retention(node, peer) for peer in peers]
         if lineage is not None:
             for child in (lineage[-1] if lineage else self._policy).children:
                 self._add_child(node, (*lineage, child))
@@ -129,7 +132,8 @@ class _Builder:
 
     def _add_child(self, node: Node, lineage: tuple[Child, ...]) -> None:
         table = lineage[-1].table
-        if reason := self._cannot_descend(node, table):
+        # A declared child ends where its declaration does, so it may be in its parent's own table.
+        if self._catalog.known_as(table) != node.table and (reason := self._cannot_descend(node, table)):
             hint = "remove it from children; a row stays while a foreign key from that table refers to it"
             raise ConfigError(f"{table} cannot be a child: {reason}", param="children", hint=hint)
         path = declared_path(self._catalog, self._policy, lineage)

@@ -11,9 +11,9 @@ import sqlalchemy as sa
 from sqlalchemy import Connection, and_, or_
 
 from redrive.cleanup.columns import condition
-from redrive.cleanup.conditions import Test
 from redrive.cleanup.custom_partitions import CHUNK, partitions
 from redrive.cleanup.holds import flagged, open_holds
+from redrive.cleanup.joins import Test, among
 from redrive.cleanup.policy import Holds, RowHold
 from redrive.cleanup.rows import Rows, built_once
 from redrive.cleanup.scope import Counts, Scope
@@ -68,9 +68,10 @@ def scopes(db: Connection, rows: Rows, cutoff_at: int) -> Iterator[Scope]:
 def survey(db: Connection, rows: Rows, cutoff_at: int) -> Survey:
     """Count the rows that a sweep would remove or keep. Reads every affected table in full."""
     graph, children, sources = rows.graph, _child_tables(rows), list(_sources(rows))
-    held, blocked, sums = 0, Counter[str](), Counter[str | _Source]()
+    free, held, blocked, sums = 0, 0, Counter[str](), Counter[str | _Source]()
     for scope in scopes(db, rows, cutoff_at):
         counts = rows.count(db, scope)
+        free += counts.free
         sums[graph.root.table] += counts.free
         held += counts.held
         blocked.update(counts.blocked_by)
@@ -81,10 +82,10 @@ def survey(db: Connection, rows: Rows, cutoff_at: int) -> Survey:
             sums.update(dict(zip(sources, db.execute(*_protected(rows, scope)).one(), strict=True)))
     tables = [
         TableCount(name, sums[name], db.execute(_count(graph.table(name))).scalar_one())
-        for name in (graph.root.table, *children)
+        for name in dict.fromkeys((graph.root.table, *children))
     ]
     holds = [HoldCount(one[0], str(one[1]), db.execute(_open(rows, one)).scalar_one(), sums[one]) for one in sources]
-    return Survey(Counts(sums[graph.root.table], held, dict(blocked)), tables, holds)
+    return Survey(Counts(free, held, dict(blocked)), tables, holds)
 
 
 def _child_tables(rows: Rows) -> list[str]:
@@ -104,11 +105,14 @@ def _affected(rows: Rows, scope: Scope) -> Any:
     found = {}
     for name in _child_tables(rows):
         table = rows.graph.table(name)
-        nodes = [node for node in rows.graph.nodes if node.table == name]
+        nodes = [node for node in rows.graph.nodes[1:] if node.table == name]
         links = [node.path[-1] for node in nodes]
         paths = [
             and_(rows.conditions.under(node, table, rows.free(scope)), condition(node.path[-1].where)) for node in nodes
         ]
+        if name == rows.graph.root.table:  # rows that are removable by themselves have been counted already
+            key = [(table.c[column], rows.conditions.table.c[column]) for column in rows.graph.key]
+            paths = [and_(path, ~among(key, rows.free(scope))) for path in paths]
         if len(paths) == 1:
             found[name] = _count(table).where(*paths)
             continue

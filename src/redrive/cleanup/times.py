@@ -40,6 +40,12 @@ def since(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[i
     return and_(column >= func.date(instant / SECOND, "unixepoch", "-2 days"), moment(column) >= _julian(instant))
 
 
+def is_missing(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]:
+    """Test whether a timestamp is NULL or a placeholder. An unreadable value is neither."""
+    placeholder = sa.false() if is_typed(column) else column.in_((0, "", "-infinity"))
+    return or_(column.is_(None), placeholder, before(column, unit, EARLIEST))
+
+
 def _stored(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[Any]:
     return sa.cast(func.to_timestamp(instant / SECOND), column.type) if unit is None else instant // UNITS[unit]
 
