@@ -113,12 +113,13 @@ def condition(sql: str | None) -> ColumnElement[bool]:
 
     The table that the SQL refers to must be the only one in the innermost FROM clause.
     """
-    return sa.true() if sql is None else expression(sql)
+    return sa.true() if sql is None else sa.literal_column(f"({sql}\n)")  # the newline ends a trailing comment
 
 
 def expression(sql: str, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:
     """Convert raw SQL from a policy to an expression. Its table must be the only one in the innermost FROM clause."""
-    return sa.literal_column(f"({sql}\n)", kind)  # the newline ends a trailing comment
+    # Without type_coerce, SQLAlchemy would name bind parameters after the SQL text.
+    return sa.type_coerce(condition(sql), kind or NullType())
 
 
 def scoped(sql: str, row: Any, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:

@@ -90,7 +90,7 @@ class Conditions:
         """
         tests = []
         for retention in node.retentions:
-            policy, age = retention.policy, row.c[retention.policy.age]
+            policy, age = retention.policy, self._graph.age(retention.policy, node.table, row)
             cutoff = self.cutoff(policy.periods, self.tenant_of(row, retention.tenant), AS_OF - _big(policy.keep_us))
             removable = or_(is_missing(age, policy.unit), before(age, policy.unit, cutoff))
             tests.append(and_(func.coalesce(on_row(policy.where, row), sa.false()), unless(removable)))

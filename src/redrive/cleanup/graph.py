@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
-from sqlalchemy.types import NullType
+from sqlalchemy.types import NullType, TypeEngine
 
-from redrive.cleanup.columns import Types, table_of
+from redrive.cleanup.columns import Types, on_row, table_of
 from redrive.cleanup.policy import REFLECTED, Holds, RetentionPolicy, RowHold, as_tuple, last_name, terms
 
 
@@ -177,6 +177,16 @@ class Graph:
     """Foreign keys that the database resets when a row is deleted."""
     types: Mapping[str, Types]
     is_postgres: bool
+    expression_types: Mapping[tuple[str, str], TypeEngine[Any]] = field(default_factory=dict)
+    """The types of ``age`` expressions, by table and SQL text."""
+
+    def age_type(self, policy: RetentionPolicy, table: str) -> TypeEngine[Any]:
+        """Return the type of a policy's ``age`` in one of the tables."""
+        return self.expression_types[table, policy.age] if policy.age_is_expression else self.types[table][policy.age]
+
+    def age(self, policy: RetentionPolicy, table: str, row: sa.FromClause) -> sa.ColumnElement[Any]:
+        """Return a row's age under a policy. An expression does not add ``row`` to the FROM clause."""
+        return on_row(policy.age, row, self.age_type(policy, table)) if policy.age_is_expression else row.c[policy.age]
 
     def table(self, name: str, columns: Iterable[str] | None = None) -> sa.TableClause:
         """Build a new clause for one of the tables, by default with all its columns."""
@@ -287,7 +297,8 @@ class Graph:
         hops = self.tenant.links if self.tenant else ()
         lookups = [*(link.columns for link in hops), (self.tenant.column,) if self.tenant else ()]
         leading = (*lookups[0], self.policy.age)
-        found = [(self.root.table, tuple(dict.fromkeys((*leading, *self.key))), len(leading))]
+        required = len(lookups[0]) + len(self.policy.age_columns)
+        found = [(self.root.table, tuple(dict.fromkeys((*leading, *self.key))), required)]
         found += [(link.parent, columns, 1) for link, columns in zip(hops, lookups[1:], strict=True)]
         found += [(one.table, as_tuple(one.object), 1) for one in self.policy.all_holds if isinstance(one, Holds)]
         links = [node.path[-1] for node in self.nodes[1:]] + self.nullified

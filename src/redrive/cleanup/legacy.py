@@ -105,7 +105,7 @@ def columns_of(one: RetentionPolicy | HoldSource, table: str) -> set[str]:
 
 
 def _columns(one: RetentionPolicy | HoldSource) -> Iterator[tuple[str, Iterable[object]]]:
-    yield one.table, (*as_tuple(one.key), one.tenant, one.age)
+    yield one.table, (*as_tuple(one.key), one.tenant, None if "(" in one.age else one.age)
     if isinstance(one, RetentionPolicy):
         yield one.table, dict(one.anonymise)
         yield from (found for source in one.sources for found in _columns(source))

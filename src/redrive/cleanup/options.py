@@ -185,6 +185,14 @@ def _condition(raw: object, option: str) -> str:
     return raw.strip()
 
 
+def _age(raw: object, option: str) -> str:
+    """Validate a column name, or an SQL expression, which is recognised by its parentheses."""
+    if isinstance(raw, str) and (_NAME.fullmatch(raw) or ("(" in raw and "\0" not in raw)):
+        return raw.strip()
+    hint = 'for example, "created_at", "coalesce(started_at, created_at)" or "(created_at + lifetime)"'
+    raise InvalidInput(f"{option} is not a valid name or an SQL expression with parentheses", param=option, hint=hint)
+
+
 def _share(raw: object, option: str) -> float:
     if isinstance(raw, str) and (percent := _PERCENT.fullmatch(raw)):
         raw = float(percent[1]) / 100
@@ -324,12 +332,12 @@ def _count(most: int) -> Callable[[object, str], int]:
 _READERS: Final[Mapping[str, _Reader]] = {
     "table": _identifier,
     "tenant": _tenant,
-    "age": _identifier,
+    "age": _age,
     "keep": _keep,
     "holds": _holds,
     "key": _columns,
     "unit": _one_of(UNITS),
-    "expires": _identifier,
+    "expires": _age,
     "where": _condition,
     "soft_delete": _identifier,
     "max_share": _share,

@@ -167,7 +167,7 @@ class RetentionPolicy:
     tenant: str | Via | None
     """The tenant column, the path to it, or None if the table has no tenants."""
     age: str
-    """The timestamp column from which ``keep_us`` is counted."""
+    """The timestamp column, or SQL expression, from which ``keep_us`` is counted."""
     keep_us: int
     holds: Holds | None
     """The first hold table, whose version is recorded on receipts. See :attr:`all_holds`."""
@@ -229,6 +229,16 @@ class RetentionPolicy:
         return as_tuple(self.key)
 
     @property
+    def age_is_expression(self) -> bool:
+        """Whether ``age`` is SQL text rather than the name of a column."""
+        return "(" in self.age
+
+    @property
+    def age_columns(self) -> tuple[str, ...]:
+        """The ``age`` column, or nothing if ``age`` is an expression."""
+        return () if self.age_is_expression else (self.age,)
+
+    @property
     def all_holds(self) -> tuple[Holds | RowHold, ...]:
         """Every hold source that this policy declares on its own table."""
         return self.extra_holds if self.holds is None else (self.holds, *self.extra_holds)
@@ -275,7 +285,7 @@ class RetentionPolicy:
         The table, its holds and the action come first, followed by the holds on children, separated by semicolons.
         The retention period is left out because it may be lengthened during a sweep.
         """
-        about = [self.table, ",".join(self.key_columns), str(self.tenant or "-"), self.age, self.unit or "-"]
+        about = [self.table, ",".join(self.key_columns), str(self.tenant or "-"), _escaped(self.age), self.unit or "-"]
         about += [f"holds {terms(holds)}" for holds in self.all_holds]
         about += sorted(f"also {one.tenant} {terms(one.holds)}" for one in self.others)
         if self.where is not None:

@@ -7,14 +7,25 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import groupby
+from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
+from sqlalchemy.types import NullType, TypeEngine
 
 from redrive._compat import lazy_names
-from redrive.cleanup.columns import Types, quoted, split_name, types_of
+from redrive.cleanup.columns import TEXT, Types, expression, quoted, split_name, table_of, types_of
 from redrive.cleanup.policy import last_name
 from redrive.cleanup.tables import dialect_of, statement
+
+_EXPRESSION_TYPES: Final[dict[str, TypeEngine[Any]]] = {
+    "timestamp with time zone": sa.TIMESTAMP(timezone=True),
+    "timestamp without time zone": sa.TIMESTAMP(),
+    "date": sa.DATE(),
+    "smallint": sa.SMALLINT(),
+    "integer": sa.INTEGER(),
+    "bigint": sa.BIGINT(),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +55,8 @@ class Catalog:
         self.is_postgres = db.dialect.name == "postgresql"
         self.types: dict[str, Types] = {}
         """The column types of every table reflected so far."""
+        self.expression_types: dict[tuple[str, str], TypeEngine[Any]] = {}
+        """The type of every expression examined so far, by table and SQL text."""
         self._inspector = sa.inspect(db)
         self._names: dict[str, str] = {}
         inheritance = db.execute(statement("inheritance")).all() if self.is_postgres else []
@@ -69,6 +82,17 @@ class Catalog:
         if table not in self.types:
             self.types[table] = types_of(self.db, table)
         return self.types[table]
+
+    def expression_type(self, table: str, sql: str) -> TypeEngine[Any]:
+        """Return the type of an expression over a table's columns, or NullType unless it is a time or an integer."""
+        key = self.known_as(table), sql
+        if key not in self.expression_types:
+            nothing = sa.select(expression(sql)).select_from(table_of(table, {})).limit(0).scalar_subquery()
+            # coalesce with NULL reduces a domain to its base type.
+            query = sa.select(sa.cast(sa.func.pg_typeof(sa.func.coalesce(nothing, sa.null())), TEXT))
+            name = self.db.execute(query).scalar_one() if self.is_postgres else ""
+            self.expression_types[key] = _EXPRESSION_TYPES.get(name, NullType())
+        return self.expression_types[key]
 
     def required(self, table: str) -> set[str]:
         """Return the NOT NULL columns."""

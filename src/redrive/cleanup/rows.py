@@ -1,6 +1,6 @@
 """Statements that find, count, lock and remove the expired rows of a policy's table.
 
-Names are validated and quoted, and values are parameters. The only SQL text is the policy's own ``where`` options.
+Names are validated and quoted, and values are parameters. The only SQL text is the policy's own ``where`` and ``age``.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ class Rows:
         self.conditions = Conditions(graph)
         self.built: dict[tuple[object, ...], Any] = {}
         self._table = self.conditions.table
-        self._age = self._table.c[self.policy.age]
+        self._age = graph.age(policy, graph.root.table, self._table)
         self._key = [self._table.c[name] for name in graph.key]
         self._order = [self._age, *self._key]
         self._mine = self.conditions.owned_by(self.conditions.tenant)
@@ -206,7 +206,7 @@ class Rows:
         if times.is_flag(name, kind):
             return {column: _constant(column, 1)}
         # On SQLite, Prisma stores numbers in DATETIME columns.
-        numeric = isinstance(kind, (*NUMBERS, type(self.graph.types[self.policy.table][self.policy.age])))
+        numeric = isinstance(kind, (*NUMBERS, type(self.graph.age_type(self.policy, self.graph.root.table))))
         return {column: times.now(column, self.policy.unit if numeric else None)}
 
     # Counting
@@ -287,7 +287,7 @@ class Rows:
     def _volume(self, tenant: ColumnElement[Any]) -> tuple[Test, Test]:
         """Test whether a tenant has any expired rows, and whether it has more than one partition of them."""
         expired = sa.select(self._age).where(self.conditions.owned_by(tenant), self._expired(self._cutoff(tenant)))
-        first = expired.limit(1).correlate_except(self._table)
+        first = expired.select_from(self._table).limit(1).correlate_except(self._table)
         return first.exists(), first.offset(self.policy.partition).exists()
 
     @built_once

@@ -89,15 +89,14 @@ class _Builder:
                 deleted = order if one.deferred else earlier
                 one.unless = [other for other in deleted if one.link.table in catalog.parts(other.table)]
         unique = catalog.is_unique(root.table, key)
-        return Graph(
-            policy, root, key, unique, self._tenant, order[:-1], self._nullified, catalog.types, catalog.is_postgres
-        )
+        tables = catalog.types, catalog.is_postgres, catalog.expression_types
+        return Graph(policy, root, key, unique, self._tenant, order[:-1], self._nullified, *tables)
 
     # A different ``database`` setting may still mean this database. Assume so if the tables and columns exist here.
 
     def _policy_is_here(self, peer: RetentionPolicy) -> bool:
         tenant = peer.tenant.via[:1] if isinstance(peer.tenant, Via) else as_tuple(peer.tenant)
-        columns = {*peer.key_columns, *tenant, peer.age}
+        columns = {*peer.key_columns, *tenant, *peer.age_columns}
         return peer.database == self._policy.database or has_columns(self._catalog.db, peer.table, columns)
 
     def _hold_is_here(self, declared: _Declaration) -> bool:

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy.dialects.postgresql import CITEXT
 
-from redrive.cleanup.columns import NUMBERS, condition, quoted, table_of
+from redrive.cleanup.columns import NUMBERS, expression, quoted, table_of
 from redrive.cleanup.policy import Holds, RetentionPolicy, RowHold, as_tuple
 from redrive.cleanup.references import Catalog
 from redrive.cleanup.tables import check_holds, statement
@@ -59,21 +59,27 @@ def check_columns(catalog: Catalog, table: str, *names: str | None, allowed: All
 
 def check_condition(catalog: Catalog, table: str, where: str | None) -> None:
     """Check a condition against its table alone. Inside a larger query, a wrong name could match another table."""
-    if where is None:
-        return
+    if where is not None:
+        _check_sql(catalog, table, "where", where, "CASE WHEN {} THEN 1 END")
+
+
+def _check_sql(catalog: Catalog, table: str, option: str, sql: str, context: str) -> None:
+    """Check the SQL text of an option, both in parentheses and without them inside the ``context`` template."""
     # SQLite reads an unknown name in double quotes as a string, but rejects it in backticks.
-    strict = where if catalog.is_postgres else _QUOTED.sub(lambda one: f"`{one[1]}`" if one[1] else one[0], where)
+    strict = sql if catalog.is_postgres else _QUOTED.sub(lambda one: f"`{one[1]}`" if one[1] else one[0], sql)
     # Without parentheses around it, text such as "a) OR (b" is a syntax error.
-    bare = sa.case((sa.literal_column(f"{strict}\n"), 1))
+    bare = expression(context.format(f"{strict}\n"))
+    query = sa.select(bare).select_from(table_of(table, {})).where(expression(sql).is_(None)).limit(0)
     try:
         with catalog.db.begin_nested():
-            catalog.db.execute(sa.select(bare).select_from(table_of(table, {})).where(condition(where)).limit(0)).all()
+            catalog.db.execute(query).all()
     except sa.exc.DBAPIError as exc:
         if catalog.is_postgres and isinstance(exc, sa.exc.OperationalError):
             raise  # a lock timeout or a lost connection is not the policy's fault
         reason = str(exc.orig).partition("\n")[0]
-        hint = f"write one SQL condition over the columns of {table}, with strings in single quotes"
-        raise ConfigError(f"where = {where!r} is not valid for {table}: {reason}", param="where", hint=hint) from None
+        noun = "condition" if option == "where" else "expression"
+        hint = f"write one SQL {noun} over the columns of {table}, with strings in single quotes"
+        raise ConfigError(f"{option} = {sql!r} is not valid for {table}: {reason}", param=option, hint=hint) from None
 
 
 def check_tenant(catalog: Catalog, table: str, column: str) -> None:
@@ -90,7 +96,14 @@ def check_tenant(catalog: Catalog, table: str, column: str) -> None:
 def check_expiry(catalog: Catalog, table: str, policy: RetentionPolicy) -> None:
     """Check the options that determine when a row of the table expires."""
     allowed = Allowed(NUMBERS if policy.unit else _TIMES, "a time column, or an integer column together with unit")
-    check_columns(catalog, table, policy.age, allowed=allowed)
+    check_columns(catalog, table, *policy.age_columns, allowed=allowed)
+    if policy.age_is_expression:
+        option = "expires" if policy.expires else "age"
+        _check_sql(catalog, table, option, policy.age, "CASE WHEN true THEN {} END")
+        if not isinstance(catalog.expression_type(table, policy.age), allowed.types) and catalog.is_postgres:
+            what = f"{option} = {policy.age!r} is not {'an integer' if policy.unit else 'a time'}"
+            hint = "cast the expression to timestamptz, or cast it to bigint and set unit"
+            raise ConfigError(what, param=option, hint=hint)
     check_condition(catalog, table, policy.where)
     if policy.tenants is not None:
         check_columns(catalog, policy.tenants.table, policy.tenants.column, allowed=_TENANT)
