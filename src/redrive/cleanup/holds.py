@@ -55,7 +55,11 @@ def open_holds(graph: Graph, holds: Holds, unit: str | None) -> sa.FromClause:
     table = graph.table(holds.table)
     tests = [_not_false(holds.where, table)]
     if holds.released is not None:
-        tests.append(is_open(table.c[holds.released], unit))
+        # SQLite stores true as 1, but an integer column with a unit stores times, as it does on PostgreSQL.
+        if unit is not None and isinstance(graph.types[holds.table][holds.released], sa.Integer):
+            tests.append(unless(has_passed(table.c[holds.released], unit)))
+        else:
+            tests.append(is_open(table.c[holds.released], unit))
     if holds.active is not None:
         tests.append(unless(is_false(table.c[holds.active])))
     columns = dict.fromkeys((*as_tuple(holds.object), *as_tuple(holds.tenant)))

@@ -12,6 +12,7 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, func
 
 from redrive.cleanup.columns import TEXT, is_typed
+from redrive.cleanup.times import parse_instant
 
 _UUID_DIGITS: Final = 32
 _UUID_NOTATION: Final = re.compile(r"urn:uuid:|[-{} ]")
@@ -46,8 +47,9 @@ def spellings(tenant: str) -> list[str]:
 
 
 def register(connection: sqlite3.Connection) -> None:
-    """Define :func:`normalised` on a SQLite connection. Written in SQL, it would exceed the parser's nesting limit."""
+    """Define redrive's functions on a SQLite connection. In SQL, they would exceed the parser's nesting limit."""
     connection.create_function("redrive_normalised", 1, _normalise, deterministic=True)
+    connection.create_function("redrive_instant", 3, parse_instant, deterministic=True)
 
 
 def ensure_registered(db: sa.Connection) -> None:

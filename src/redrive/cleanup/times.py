@@ -1,6 +1,7 @@
 """SQL expressions over timestamps and flags, in the forms in which applications store them.
 
 Instants are microseconds since 1970. ``unit`` is the unit of a numeric timestamp, or None for a time column.
+A date or a number stands for a whole day or unit, and is before an instant only if all of it is.
 """
 
 from __future__ import annotations
@@ -21,6 +22,9 @@ EARLIEST: Final = sa.literal(365 * DAY, sa.BigInteger())
 """The start of 1971. Earlier values, such as 0, the epoch or the year 1, are placeholders for a missing time."""
 _DAY_ENDS: Final = timedelta(hours=36)
 """This long after a day begins in UTC, it is over in every time zone."""
+_JULIAN_EPOCH: Final = 2440587.5
+"""The start of 1970 as a Julian day."""
+_ISO_TIME: Final = re.compile(r"\d{4}-\d\d-\d\d(?P<time>[^.]+)?(?P<fraction>\.\d+)?")
 _TIME_NAME: Final = re.compile(r".*(at|on|time|date|ts|stamp|ms|us|unix|epoch)", re.IGNORECASE)
 
 
@@ -28,16 +32,16 @@ def before(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[
     """Test whether a timestamp is readable and earlier than an instant."""
     if unit is not None or is_typed(column):
         return column < _stored(column, unit, instant)
-    # SQLite: the text comparison uses the index, and the parsed one is exact in any format and time zone.
-    day = func.date(instant / SECOND, "unixepoch", "+2 days")
-    return and_(column < day, func.typeof(column) == "text", moment(column) < _julian(instant))
+    # SQLite: text comparisons use the index, and settle times that are days from the instant in any time zone.
+    exact = sa.case((column < _day(instant, -2), moment(column).is_not(None)), else_=_parsed(column) < instant)
+    return and_(column < _day(instant, +2), func.typeof(column) == "text", exact)
 
 
 def since(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[bool]:
-    """Test whether a timestamp is at or after an instant."""
+    """Test whether a timestamp is at or after an instant. Only :func:`before` rejects unreadable values."""
     if unit is not None or is_typed(column):
         return column >= _stored(column, unit, instant)
-    return and_(column >= func.date(instant / SECOND, "unixepoch", "-2 days"), moment(column) >= _julian(instant))
+    return and_(column >= _day(instant, -2), or_(column >= _day(instant, +2), _parsed(column) >= instant))
 
 
 def is_missing(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bool]:
@@ -47,11 +51,32 @@ def is_missing(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bo
 
 
 def _stored(column: ColumnElement[Any], unit: str | None, instant: ColumnElement[int]) -> ColumnElement[Any]:
-    return sa.cast(func.to_timestamp(instant / SECOND), column.type) if unit is None else instant // UNITS[unit]
+    if unit is not None:
+        return instant // UNITS[unit]
+    # A cast to the column's own precision, such as timestamp(0), would round the instant.
+    kind = sa.TIMESTAMP(column.type.timezone) if isinstance(column.type, sa.DateTime) else column.type
+    return sa.cast(func.to_timestamp(instant / SECOND), kind)
 
 
-def _julian(instant: ColumnElement[int]) -> ColumnElement[Any]:
-    return func.julianday(instant / SECOND, "unixepoch")
+def _day(instant: ColumnElement[int], offset: int) -> ColumnElement[str]:
+    return func.date(instant / SECOND, "unixepoch", f"{offset:+} days")
+
+
+def _parsed(column: ColumnElement[Any], date_length: int = DAY - 1) -> ColumnElement[int]:
+    return func.redrive_instant(column, func.julianday(column), date_length, type_=sa.BigInteger())
+
+
+def parse_instant(text: object, julian_day: float | None, date_length: int) -> int | None:
+    """Return SQLite text as an instant, given SQLite's own reading of it, which is rounded to milliseconds.
+
+    A date without a time is moved forward by ``date_length``. Returns None unless the text begins with a date.
+    """
+    match = _ISO_TIME.match(text) if isinstance(text, str) else None
+    if match is None or julian_day is None:
+        return None
+    fraction = float(match["fraction"] or 0)
+    seconds = round((julian_day - _JULIAN_EPOCH) * (DAY // SECOND) - fraction)
+    return seconds * SECOND + (round(fraction * SECOND) if match["time"] else date_length)
 
 
 def now(column: ColumnElement[Any], unit: str | None) -> ColumnElement[Any]:
@@ -66,9 +91,8 @@ def has_passed(column: ColumnElement[Any], unit: str | None) -> ColumnElement[bo
     """Test whether a value is a real time in the past. A date has passed once it is over in every time zone."""
     number = sa.false() if unit is None else column.between(EARLIEST // UNITS[unit], now(column, unit))
     if not is_typed(column):
-        is_date = func.length(column) <= len("1971-01-01")
-        time = moment(column) + sa.case((is_date, _DAY_ENDS / timedelta(days=1)), else_=0)
-        passed = time.between(_julian(EARLIEST), func.julianday("now"))
+        present = (func.julianday("now") - _JULIAN_EPOCH) * DAY
+        passed = and_(_parsed(column) >= EARLIEST, _parsed(column, _DAY_ENDS // timedelta(microseconds=1)) <= present)
         return sa.case((func.typeof(column) == "text", passed), else_=number)
     if isinstance(column.type, sa.DateTime | sa.Date):
         latest = func.now() - _DAY_ENDS if isinstance(column.type, sa.Date) else func.now()
