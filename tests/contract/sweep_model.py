@@ -46,28 +46,35 @@ class Table:
     rows: list[Row] = field(default_factory=list)
     holds: list[Predicate] = field(default_factory=list)
     retentions: list[Retention] = field(default_factory=list)
+    """The deleting policies of this table."""
     links: list[Link] = field(default_factory=list)
     """References to this table."""
+    outgoing: list[Link] = field(default_factory=list)
+    """References from this table."""
 
     def key_of(self, row: Row) -> tuple[Any, ...]:
         return tuple(row[column] for column in self.key)
 
-    def retains(self, row: Row) -> bool:
-        """Return whether the table's own policies forbid deleting the row as a child."""
-        matching = [one for one in self.retentions if one.where(row)]
-        return bool(self.retentions) and not (matching and all(one.has_expired(row) for one in matching))
 
-
-@dataclass
+@dataclass(eq=False)
 class Link:
-    """Columns of ``table`` that refer to the key of a parent table."""
+    """Columns of ``table`` that refer to the key of ``parent``."""
 
     table: Table
     columns: tuple[str, ...]
-    blocks: bool
-    """Whether a referring row that stays keeps its parent."""
-    deletes: Predicate | None = None
-    """The referring rows that are deleted with their parent."""
+    parent: Table
+    on_delete: str | None
+    """The action of the foreign key, if there is one."""
+    declared: Predicate | None = None
+    """The referring rows that the main policy declares as children."""
+
+    @property
+    def blocks(self) -> bool:
+        """Whether a referring row that stays keeps its parent."""
+        return self.on_delete not in (None, "SET NULL")
+
+    def connects(self, child: Row, parent: Row) -> bool:
+        return tuple(child[column] for column in self.columns) == self.parent.key_of(parent)
 
 
 @dataclass
@@ -76,6 +83,9 @@ class Model:
 
     root: Table
     retention: Retention
+    declares_children: bool = False
+    not_owned_by: list[Link] = field(default_factory=list)
+    delete_unexpired: list[str] = field(default_factory=list)
 
     def verdicts(self, deleted: set[int]) -> dict[str, list[Row]]:
         """Group the remaining expired rows into ``eligible``, ``held`` and ``blocked``."""
@@ -88,36 +98,55 @@ class Model:
     def step(self, deleted: set[int]) -> set[int]:
         """Add the rows that are eligible now, with their descendants."""
         eligible = self.verdicts(deleted)["eligible"]
-        return deleted | {row["serial"] for root in eligible for _, row in _family(self.root, root, deleted)}
+        return deleted | {row["serial"] for root in eligible for _, row in self._family(self.root, root, deleted)}
 
-    def outcome(self) -> set[int]:
-        """Return all rows that repeated sweeps delete. Deleting one row can unblock another."""
-        deleted: set[int] = set()
+    def outcome(self, deleted: set[int]) -> set[int]:
+        """Add all rows that repeated sweeps delete. Deleting one row can unblock another."""
         while (more := self.step(deleted)) != deleted:
             deleted = more
         return deleted
 
     def _verdict(self, root: Row, deleted: set[int]) -> str:
-        family = list(_family(self.root, root, deleted))
-        if any(hold(row) for table, row in family for hold in table.holds):
+        family = list(self._family(self.root, root, deleted))
+        referrers = [pair for table, row in family for pair in _referrers(table, row, deleted)]
+        altered = [(link.table, row) for link, row in referrers if link.on_delete == "SET NULL"]
+        if any(self._is_held(table, row, deleted) for table, row in family + altered):
             return "held"
-        afterwards = deleted | {row["serial"] for _, row in family}
-        retained = any(table.retains(row) for table, row in family[1:])
-        referenced = any(link.blocks for table, row in family for link, _ in _referrers(table, row, afterwards))
+        serials = {row["serial"] for _, row in family}
+        retained = any(self._is_retained(table, row) for table, row in family[1:])
+        referenced = any(link.blocks and row["serial"] not in serials for link, row in referrers)
         return "blocked" if retained or referenced else "eligible"
 
+    def _is_held(self, table: Table, row: Row, ignored: set[int]) -> bool:
+        """Return whether the row, or any row that owns it, has a hold."""
+        return any(hold(row) for hold in table.holds) or any(
+            self._is_held(link.parent, owner, ignored | {owner["serial"]})
+            for link in table.outgoing
+            if link not in self.not_owned_by and (link.blocks or (link.declared and link.declared(row)))
+            for owner in link.parent.rows
+            if owner["serial"] not in ignored and link.connects(row, owner)
+        )
 
-def _family(table: Table, row: Row, deleted: set[int]) -> Iterator[tuple[Table, Row]]:
-    """Yield the row, then every row that would be deleted with it."""
-    yield table, row
-    for link, child in _referrers(table, row, deleted):
-        if link.deletes and link.deletes(child):
-            yield from _family(link.table, child, deleted)
+    def _is_retained(self, table: Table, row: Row) -> bool:
+        """Return whether the table's own policies forbid deleting the row as a child."""
+        if table.name in self.delete_unexpired or not is_time(row["at"]):
+            return False
+        return any(retention.where(row) and not retention.has_expired(row) for retention in table.retentions)
+
+    def _family(self, table: Table, row: Row, deleted: set[int]) -> Iterator[tuple[Table, Row]]:
+        """Yield the row, then every row that would be deleted with it."""
+        yield table, row
+        for link, child in _referrers(table, row, deleted):
+            if link.declared and self.declares_children:
+                follows = link.declared(child)
+            else:
+                follows = link.on_delete == "CASCADE" and link.table is not table
+            if follows:
+                yield from self._family(link.table, child, deleted)
 
 
 def _referrers(table: Table, row: Row, deleted: set[int]) -> Iterator[tuple[Link, Row]]:
-    key = table.key_of(row)
     for link in table.links:
         for other in link.table.rows:
-            if other["serial"] not in deleted and tuple(other[column] for column in link.columns) == key:
+            if other["serial"] not in deleted and link.connects(other, row):
                 yield link, other

@@ -70,7 +70,7 @@ class NaiveTime(sa.TypeDecorator[datetime]):
 
 
 class Scenario:
-    """A random database. The policy ``swept`` is the one to run, and ``model`` predicts its result."""
+    """A random database. ``swept`` is its main policy, and ``models`` predicts the result of each policy to run."""
 
     def __init__(self, seed: int) -> None:
         self._random = random.Random(seed)
@@ -83,10 +83,12 @@ class Scenario:
         self._tenants = [nth_tenant(number) for number in (1, 2, 3)]
         self._tenant_option = self._pick(["tenant", "tenant", False, {"via": "project_id", "column": "tenant"}])
         self.policies: dict[str, Options] = {}
+        self.models: dict[str, Model] = {}
 
         self._root = root = self._entity(40)
         self._parents = [root]
-        self.model = Model(root, self._policy("swept", root, KEEP_DAYS))
+        self.model = self._policy("swept", root, KEEP_DAYS)
+        self.model.declares_children = True
         self._options = options = self.policies["swept"]
         options |= {"batch": self._pick([3, 7, 5000]), "partition": self._pick([10, 50000])}
         if isinstance(self._tenant_option, dict):
@@ -97,16 +99,27 @@ class Scenario:
             self._add_tenant_periods()
         if self._chance(0.25):
             self._policy("other", root, 1000)
+            del self.models["other"]
             if "where" in self.policies["other"]:
                 options.setdefault("where", "true")  # confirms that the overlap is intended
         if self._chance(0.1):
             self._use_soft_delete()
+            self._add_owners(root, ["NO ACTION", "CASCADE", "SET NULL"])
+            self.models = {"swept": self.model}
             return
         self._add_children(root, options, depth=1)
+        children = self._parents[1:]
         if self._chance(0.25):
             self._link(root, root, self._pick(["NO ACTION", "CASCADE", "SET NULL"]), share=0.2)
         for _ in range(self._pick([0, 1, 2])):
-            self._link(self._entity(4), self._pick(self._parents), self._pick(["NO ACTION", "RESTRICT", "SET NULL"]))
+            table = self._entity(4)
+            self._link(table, self._pick(self._parents), self._pick(["NO ACTION", "RESTRICT", "SET NULL"]))
+            if self._chance(0.5):
+                self._policy(table.name.lower(), table, 300)
+        for table in self._random.sample(self._parents, min(2, len(self._parents))):
+            self._add_owners(table, ["NO ACTION", "RESTRICT", "SET NULL"])
+        if children and self._chance(0.3):
+            self.model.delete_unexpired = options["delete_unexpired"] = [self._pick(children).name]
 
     def create(self, engine: sa.Engine) -> None:
         with engine.begin() as db:
@@ -177,16 +190,31 @@ class Scenario:
         """Point a share of the rows at parents of the same tenant. ``on_delete=None`` adds no foreign key."""
         targets = []
         for row in table.rows:
-            earlier = [one for one in parent.rows if one["tenant"] == row["tenant"] and one["serial"] <= row["serial"]]
-            targets.append(self._pick(earlier) if self._chance(share) else None)
+            candidates = parent.rows[: table.rows.index(row) + 1] if table is parent else parent.rows
+            candidates = [candidate for candidate in candidates if candidate["tenant"] == row["tenant"]]
+            targets.append(self._pick(candidates) if self._chance(share) else None)
         columns = self._reference(table, parent, targets)
         if on_delete:
             key = [self._sql(parent).c[part] for part in parent.key]
             self._sql(table).append_constraint(sa.ForeignKeyConstraint(columns, key, ondelete=on_delete))
-        cascades = on_delete == "CASCADE" and table is not parent
-        link = Link(table, columns, blocks=on_delete not in (None, "SET NULL"), deletes=always if cascades else None)
+        link = Link(table, columns, parent, on_delete)
         parent.links.append(link)
+        table.outgoing.append(link)
         return link
+
+    def _add_owners(self, table: Table, actions: list[str]) -> None:
+        """Add a chain of tables above a table. Each may have a policy with holds, and may refer to itself."""
+        for _ in range(self._pick([0, 1, 1, 2])):
+            owner = self._entity(18)
+            link = self._link(table, owner, self._pick(actions), share=0.5)
+            if self._chance(0.15):
+                self.model.not_owned_by.append(link)
+                self._options.setdefault("not_owned_by", []).append(f"{table.name}.{link.columns[0]}")
+            if self._chance(0.3):
+                self._link(owner, owner, "NO ACTION", share=0.5)
+            if self._chance(0.8):
+                self._policy(owner.name.lower(), owner, 300)
+            table, actions = owner, ["NO ACTION", "CASCADE", "SET NULL"]
 
     def _add_children(self, parent: Table, options: Options | None, depth: int) -> None:
         """Add a tree of child tables. ``options`` is None below a cascade that the policy does not declare."""
@@ -198,14 +226,16 @@ class Scenario:
                 on_delete = self._pick([None, "NO ACTION", "RESTRICT", "CASCADE", "SET NULL"])
                 link = self._link(table, parent, on_delete)
                 declared = {"table": table.name, "column": _names(link.columns)}
-                link.deletes = self._maybe_where(declared)
+                link.declared = self._maybe_where(declared)
                 if on_delete is None:  # confirms the column, in case another one has a foreign key to the same parent
                     declared.setdefault("where", "true")
                 if self._chance(0.4):
                     declared["holds"] = self._pick([self._row_hold, self._hold_table])(table)
                 options.setdefault("children", []).append(declared)
             for number in range(self._pick([0, 0, 0, 1, 1, 2])):
-                table.retentions.append(self._policy(f"{table.name.lower()}_{number}", table, self._pick([30, 300])))
+                name = f"{table.name.lower()}_{number}"
+                self._policy(name, table, self._pick([30, 300]))
+                self.policies[name].setdefault("where", "true")  # confirms that an overlap is intended
             second_parent = self._pick(self._parents)
             self._parents.append(table)
             if self._chance(0.25):
@@ -224,7 +254,7 @@ class Scenario:
 
     # Policies
 
-    def _policy(self, name: str, table: Table, days: int) -> Retention:
+    def _policy(self, name: str, table: Table, days: int) -> Model:
         tenant = self._tenant_option if table is self._root else "tenant"
         options = {"table": table.name, "key": _names(table.key), "tenant": tenant, "age": "at", "keep": f"{days}d"}
         if isinstance(self._sql(table).c.at.type, Milliseconds):
@@ -237,7 +267,8 @@ class Scenario:
         self._index(table, "tenant", "at", *table.key)
         self._index(table, "at", *table.key)
         self.policies[name] = options
-        return Retention(days, self._maybe_where(options))
+        table.retentions.append(Retention(days, self._maybe_where(options)))
+        return self.models.setdefault(name, Model(table, table.retentions[-1]))
 
     def _use_expiry(self) -> None:
         self._options["expires"] = self._options.pop("age")

@@ -64,6 +64,18 @@ def test_owned_rows_are_not_anonymised(swept: Swept) -> None:
     assert (counts.free, counts.held) == (1, 2)
 
 
+@pytest.mark.full_except("postgres")
+def test_anonymising_does_not_cascade_into_a_held_row(swept: Swept) -> None:
+    notes(swept, "mail TEXT UNIQUE", "a", "b")
+    columns = f"{ID}, mail TEXT REFERENCES note (mail) ON UPDATE CASCADE, at TIMESTAMP, held BOOLEAN"
+    table(swept, "message", columns, (1, "a", OLD, True), (2, "b", OLD, False), indexes=("mail",))
+    sweep(
+        swept, {**NOTES, "anonymise": ["mail"]}, messages={**NOTES, "table": "message", "tenant": False, "holds": FLAG}
+    )
+    with swept.engine.connect() as db:
+        assert list(db.scalars(sa.text("SELECT mail FROM message ORDER BY id"))) == ["a", None]
+
+
 @pytest.mark.parametrize("action", ["CASCADE", "SET NULL", "SET DEFAULT"])
 @pytest.mark.full_except("sqlite-SET NULL", "postgres-SET NULL", "sqlite-CASCADE")
 def test_a_deletion_that_would_reach_a_held_or_owned_row_is_skipped(swept: Swept, action: str) -> None:

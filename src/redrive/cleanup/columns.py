@@ -122,10 +122,9 @@ def expression(sql: str, kind: TypeEngine[Any] | None = None) -> ColumnElement[A
     return sa.type_coerce(condition(sql), kind or NullType())
 
 
-def scoped(sql: str, row: Any, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:
-    """Evaluate raw SQL on one row of an enclosing query, even if that row has an alias or is joined to other tables."""
-    name = row.element.name if isinstance(row, sa.Alias) else row.name
-    own = sa.select(*row.c).correlate(row).subquery(name)
+def scoped(sql: str, row: sa.FromClause, table: str, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:
+    """Evaluate raw SQL on an enclosing query's row of ``table``, which may have an alias or be part of a join."""
+    own = sa.select(*row.c).correlate(row).subquery(quoted_name(split_name(table)[1], True))
     return sa.select(expression(sql, kind)).select_from(own).scalar_subquery()
 
 
@@ -133,7 +132,9 @@ def on_row(sql: str | None, row: sa.FromClause, kind: TypeEngine[Any] | None = N
     """Evaluate raw SQL on an alias, or on the only table in the innermost FROM clause. None becomes true."""
     if sql is None:
         return sa.true()
-    return scoped(sql, row, kind) if isinstance(row, sa.Alias) else expression(sql, kind)
+    if isinstance(row, sa.Alias) and isinstance(row.element, sa.TableClause):
+        return scoped(sql, row, row.element.name, kind)
+    return expression(sql, kind)
 
 
 def any_row(table: sa.FromClause, *conditions: ColumnElement[bool]) -> ColumnElement[bool]:

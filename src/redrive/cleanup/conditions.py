@@ -60,8 +60,9 @@ class Conditions:
             self.by_source.append((node, protection, or_(*tests)))
         for owner in node.owners:
             for protection in owner.protections:
-                inherited = any_owner(self._graph, row, owner.path, partial(self._is_held, owner, protection))
-                self.held.append(self._any_descendant(node, row, inherited))
+                tables, joins = self._descend(self.table, node.path)
+                is_held = partial(self._is_held, owner, protection)
+                self.held.append(any_owner(self._graph, tables[-1], owner.path, is_held, tables[1:], joins))
                 self.by_source.append((owner, protection, self.held[-1]))
         if node.retentions:
             self.blocked.append((node.table, self._any_descendant(node, row, self._retained(node, row))))
@@ -211,7 +212,9 @@ class Conditions:
         is_number = text.regexp_match(r"^[0-9]{1,12}(\.[0-9]{1,20})?$")
         length = sa.cast(sa.case((is_number, text)), sa.Double[float]()) * _big(PERIOD_UNITS[periods.unit])
         usable = length.between(_big(SHORTEST), AS_OF)
-        cutoff = sa.case((period.is_(None), default), (usable, AS_OF - sa.cast(length, sa.BigInteger())), else_=0)
+        cutoff = sa.case(
+            (period.is_(None), default), (usable, AS_OF - sa.cast(func.round(length), sa.BigInteger())), else_=0
+        )
         earliest = sa.select(func.min(cutoff)).select_from(tenants).correlate_except(tenants)
         # The exact comparison uses the index. The second one runs only if the first finds no row.
         matches = (equal(name, tenant), folded(name) == folded(tenant))

@@ -47,13 +47,22 @@ def paired(link: Link, child: FromClause, parent: FromClause) -> _Pairs:
 # From a row up to its owners
 
 
-def any_owner(graph: Graph, row: FromClause, path: Sequence[Step], test: Callable[[FromClause], Test]) -> Test:
-    """Test whether following ``path`` from ``row`` leads to a row that satisfies ``test``."""
-    tables: list[FromClause] = []
-    tests: list[Test] = []
+def any_owner(
+    graph: Graph,
+    row: FromClause,
+    path: Sequence[Step],
+    test: Callable[[FromClause], Test],
+    sources: Sequence[FromClause] = (),
+    joins: Sequence[Test] = (),
+) -> Test:
+    """Test whether following ``path`` from ``row`` leads to a row that satisfies ``test``.
+
+    ``row`` belongs to an enclosing query, or is one of the ``sources``, which ``joins`` connect to that query.
+    """
+    tables, tests = list(sources), list(joins)
     starts: Test = sa.true()
     for position, step in enumerate(path):
-        if step.recursive and position:  # a recursive query can refer only to the tables of an enclosing query
+        if step.recursive and tables:  # a recursive query can refer only to the tables of an enclosing query
             tests.append(any_owner(graph, row, path[position:], test))
             break
         references = _references(step, row)
@@ -86,7 +95,7 @@ def owners(graph: Graph, step: Step, rows: FromClause, which: Test) -> tuple[Fro
 def _references(step: Step, row: FromClause) -> list[ColumnElement[Any]]:
     """Return a row's referring columns for each link of a step. They are NULL if the link's ``where`` excludes it."""
     return [
-        row.c[name] if link.where is None else sa.case((scoped(link.where, row), row.c[name]))
+        row.c[name] if link.where is None else sa.case((scoped(link.where, row, link.table), row.c[name]))
         for link in step.links
         for name in link.columns
     ]

@@ -151,7 +151,8 @@ def _children(raw: object, option: str) -> tuple[Child, ...]:
     if not isinstance(raw, list | tuple) or not all(_has(one, "table", "column") for one in raw):
         hint = 'for example, children = [{ table = "note_line", column = "note_id" }]'
         raise InvalidInput(f"{option} must be a list of tables and columns", param="children", hint=hint)
-    readers = {"table": _identifier, "column": _columns, "where": _condition, "holds": _holds, "children": _children}
+    readers: dict[str, _Reader] = {"table": _identifier, "column": _columns, "where": _condition}
+    readers |= {"holds": _holds, "children": _children}
     return tuple(Child(**_read(one, readers, option)) for one in raw)
 
 

@@ -127,6 +127,11 @@ class _Builder:
         if path or self._policy.deletes:
             for key in dict.fromkeys(self._incoming_keys(node)):
                 self._add_foreign_key(node, key)
+        else:  # an ON UPDATE action would pass a new value on to the referring rows
+            written = {*dict(self._policy.anonymise), self._policy.soft_delete}
+            for key in self._catalog.to(table):
+                if written.intersection(key.referred):
+                    self._add_altered(node, key)
         return node
 
     def _add_child(self, node: Node, lineage: tuple[Child, ...]) -> None:
@@ -170,14 +175,18 @@ class _Builder:
         cascades = key.action == "CASCADE"
         if catalog.resets(key):
             self._nullified.append(link)
-            altered = self._protected_node(key.table, (*node.path, link), declared=False)
-            if altered.can_be_held:
-                node.altered.append(altered)
+            self._add_altered(node, key)
         elif cascades and not followed and key.to == node.table and not self._cannot_descend(node, key.table):
             node.children.append(self._node(key.table, (*node.path, link), None))
         elif cascades or self._policy.function is None:  # a function may remove the referring rows itself
             is_hold = any(self._is_hold_key(one, key) for one in node.protections)
             node.references.append(Reference(link, is_hold, immediate=key.action == "RESTRICT", deferred=key.deferred))
+
+    def _add_altered(self, node: Node, key: ForeignKey) -> None:
+        link = Link(key.table, key.columns, node.table, key.referred)
+        altered = self._protected_node(key.table, (*node.path, link), declared=False)
+        if altered.can_be_held:
+            node.altered.append(altered)
 
     def _cannot_descend(self, node: Node, table: str) -> str | None:
         """Return the reason why rows of a table must not be deleted together with a node's rows, if there is one."""
