@@ -147,7 +147,7 @@ class Node:
     children: list[Node] = field(default_factory=list)
     owners: list[Owner] = field(default_factory=list)
     altered: list[Node] = field(default_factory=list)
-    """Rows that can be held, and whose reference to this node the database would reset or update. They are not deleted."""
+    """Rows that can be held, and whose reference to this node the database would reset or update."""
 
     @property
     def can_be_held(self) -> bool:
