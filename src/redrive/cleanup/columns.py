@@ -116,6 +116,27 @@ def condition(sql: str | None) -> ColumnElement[bool]:
     return sa.true() if sql is None else sa.literal_column(f"({sql}\n)")  # the newline ends a trailing comment
 
 
+def expression(sql: str, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:
+    """Convert raw SQL from a policy to an expression. Its table must be the only one in the innermost FROM clause."""
+    # Without type_coerce, SQLAlchemy would name bind parameters after the SQL text.
+    return sa.type_coerce(condition(sql), kind or NullType())
+
+
+def scoped(sql: str, row: sa.FromClause, table: str, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:
+    """Evaluate raw SQL on an enclosing query's row of ``table``, which may have an alias or be part of a join."""
+    own = sa.select(*row.c).correlate(row).subquery(quoted_name(split_name(table)[1], True))
+    return sa.select(expression(sql, kind)).select_from(own).scalar_subquery()
+
+
+def on_row(sql: str | None, row: sa.FromClause, kind: TypeEngine[Any] | None = None) -> ColumnElement[Any]:
+    """Evaluate raw SQL on an alias, or on the only table in the innermost FROM clause. None becomes true."""
+    if sql is None:
+        return sa.true()
+    if isinstance(row, sa.Alias) and isinstance(row.element, sa.TableClause):
+        return scoped(sql, row, row.element.name, kind)
+    return expression(sql, kind)
+
+
 def any_row(table: sa.FromClause, *conditions: ColumnElement[bool]) -> ColumnElement[bool]:
     """Build an EXISTS over one table. Every other table in the conditions belongs to an enclosing query."""
     return sa.exists().select_from(table).where(*conditions).correlate_except(table)

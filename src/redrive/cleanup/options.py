@@ -151,7 +151,8 @@ def _children(raw: object, option: str) -> tuple[Child, ...]:
     if not isinstance(raw, list | tuple) or not all(_has(one, "table", "column") for one in raw):
         hint = 'for example, children = [{ table = "note_line", column = "note_id" }]'
         raise InvalidInput(f"{option} must be a list of tables and columns", param="children", hint=hint)
-    readers = {"table": _identifier, "column": _columns, "where": _condition, "holds": _holds, "children": _children}
+    readers: dict[str, _Reader] = {"table": _identifier, "column": _columns, "where": _condition}
+    readers |= {"holds": _holds, "children": _children}
     return tuple(Child(**_read(one, readers, option)) for one in raw)
 
 
@@ -183,6 +184,14 @@ def _condition(raw: object, option: str) -> str:
     if not isinstance(raw, str) or not raw.strip() or "\0" in raw:
         raise InvalidInput(f"{option} must be an SQL condition", param=option, hint="for example, status = 'closed'")
     return raw.strip()
+
+
+def _age(raw: object, option: str) -> str:
+    """Validate a column name, or an SQL expression, which is recognised by its parentheses."""
+    if isinstance(raw, str) and (_NAME.fullmatch(raw) or ("(" in raw and "\0" not in raw)):
+        return raw.strip()
+    hint = 'for example, "created_at", "coalesce(started_at, created_at)" or "(created_at + lifetime)"'
+    raise InvalidInput(f"{option} is not a valid name or an SQL expression with parentheses", param=option, hint=hint)
 
 
 def _share(raw: object, option: str) -> float:
@@ -268,10 +277,20 @@ def _timeout(raw: timedelta | float | str, option: str) -> int:
     return found
 
 
-def _identifier(value: object, option: str) -> str:
+def _qualified(max_parts: int) -> _Reader:
+    """Return a reader for one name or a list of names, each with up to ``max_parts`` parts separated by dots."""
+
+    def read(raw: object, option: str) -> tuple[str, ...]:
+        names = raw if isinstance(raw, list | tuple) else [raw]
+        return tuple(_identifier(name, option, max_parts) for name in names)
+
+    return read
+
+
+def _identifier(value: object, option: str, max_parts: int = 1) -> str:
     """Validate a column name, or a table name with an optional schema."""
     parts = value.split(".") if isinstance(value, str) else []
-    most = 2 if option.endswith("table") else 1
+    most = 2 if option.endswith("table") else max_parts
     if not 1 <= len(parts) <= most or not all(map(_NAME.fullmatch, parts)):
         raise InvalidInput(
             f"{option} is not a valid name",
@@ -314,12 +333,12 @@ def _count(most: int) -> Callable[[object, str], int]:
 _READERS: Final[Mapping[str, _Reader]] = {
     "table": _identifier,
     "tenant": _tenant,
-    "age": _identifier,
+    "age": _age,
     "keep": _keep,
     "holds": _holds,
     "key": _columns,
     "unit": _one_of(UNITS),
-    "expires": _identifier,
+    "expires": _age,
     "where": _condition,
     "soft_delete": _identifier,
     "max_share": _share,
@@ -340,6 +359,8 @@ _READERS: Final[Mapping[str, _Reader]] = {
     "max_attempts": _count(1000),
     "max_age": duration_us,
     "rate": _rate,
+    "not_owned_by": _qualified(3),
+    "delete_unexpired": _qualified(2),
 }
 
 

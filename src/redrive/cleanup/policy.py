@@ -167,7 +167,7 @@ class RetentionPolicy:
     tenant: str | Via | None
     """The tenant column, the path to it, or None if the table has no tenants."""
     age: str
-    """The timestamp column from which ``keep_us`` is counted."""
+    """The timestamp column, or SQL expression, from which ``keep_us`` is counted."""
     keep_us: int
     holds: Holds | None
     """The first hold table, whose version is recorded on receipts. See :attr:`all_holds`."""
@@ -218,11 +218,25 @@ class RetentionPolicy:
     """The age budget of each partition. Defaults to one year."""
     rate: Rate | None = None
     """The maximum rate at which rows are removed, across all workers."""
+    not_owned_by: tuple[str, ...] = ()
+    """Referring columns through which no legal hold is inherited, as ``column`` or ``table.column``."""
+    delete_unexpired: tuple[str, ...] = ()
+    """Child tables whose rows are deleted with their parent even if their own policies would keep them for longer."""
 
     @property
     def key_columns(self) -> tuple[str, ...]:
         """The columns of ``key``."""
         return as_tuple(self.key)
+
+    @property
+    def age_is_expression(self) -> bool:
+        """Whether ``age`` is SQL text rather than the name of a column."""
+        return "(" in self.age
+
+    @property
+    def age_columns(self) -> tuple[str, ...]:
+        """The ``age`` column, or nothing if ``age`` is an expression."""
+        return () if self.age_is_expression else (self.age,)
 
     @property
     def all_holds(self) -> tuple[Holds | RowHold, ...]:
@@ -271,11 +285,13 @@ class RetentionPolicy:
         The table, its holds and the action come first, followed by the holds on children, separated by semicolons.
         The retention period is left out because it may be lengthened during a sweep.
         """
-        about = [self.table, ",".join(self.key_columns), str(self.tenant or "-"), self.age, self.unit or "-"]
+        about = [self.table, ",".join(self.key_columns), str(self.tenant or "-"), _escaped(self.age), self.unit or "-"]
         about += [f"holds {terms(holds)}" for holds in self.all_holds]
         about += sorted(f"also {one.tenant} {terms(one.holds)}" for one in self.others)
         if self.where is not None:
             about += ["where", _escaped(self.where)]
+        if self.delete_unexpired:
+            about += ["delete_unexpired", *sorted(self.delete_unexpired)]
         if self.periods is not None:
             about += ["periods", terms(self.periods)]
         if self.function is not None:
@@ -350,6 +366,7 @@ _UNVERSIONED: Final = frozenset(
 )
 _OMITTED_IF_UNSET: Final = frozenset(
     {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers"}
+    | {"not_owned_by", "delete_unexpired"}
     | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate"}
 )
 
