@@ -86,23 +86,6 @@ def test_a_batch_loses_a_deadlock_with_a_hold(shop: Shop) -> None:
     assert shop.notes() == {note}
 
 
-def test_a_deadlock_between_two_holds_is_still_reported(shop: Shop) -> None:
-    both = threading.Barrier(2)
-
-    def place(first: str, second: str) -> None:
-        with shop.engine.begin() as db:
-            db.execute(sa.text("SET deadlock_timeout = '20ms'; SET statement_timeout = '30s'"))
-            db.execute(sa.insert(shop.hold).values(tenant_id=first))
-            both.wait(30)
-            db.execute(sa.insert(shop.hold).values(tenant_id=second))
-
-    with ThreadPoolExecutor() as pool:
-        holds = [pool.submit(place, "a", "b"), pool.submit(place, "b", "a")]
-    (error,) = filter(None, (hold.exception() for hold in holds))
-    assert "deadlock detected" in str(error)
-    assert shop.count("legal_hold") == 2
-
-
 @pytest.mark.promise("sweep-gives-way")
 @pytest.mark.full
 def test_a_job_starts_while_slow_partitions_are_running(shop: Shop) -> None:

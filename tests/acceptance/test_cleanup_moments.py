@@ -124,21 +124,13 @@ def test_a_hold_is_waited_for_that_is_placed_in_a_part_of_the_table(shop: Shop, 
 
 def test_two_may_place_holds_on_a_tenants_rows_at_once(shop: Shop) -> None:
     isolated = shop.engine.execution_options(isolation_level="REPEATABLE READ")
-    placed: list[int] = []
-
-    def place() -> None:
-        with isolated.begin() as db:
-            db.execute(sa.insert(shop.hold).values(tenant_id="acme", note_id=2))
-        placed.append(2)
-
-    with isolated.begin() as db:
-        db.execute(sa.insert(shop.hold).values(tenant_id="acme", note_id=1))
-        other = threading.Thread(target=place)
-        other.start()
-        with shop.engine.connect() as seen:
-            until(lambda: seen.execute(sa.text("SELECT count(*) FROM pg_locks WHERE NOT granted")).scalar_one())
-    other.join()
-    assert (placed, shop.count("legal_hold")) == ([2], 2)
+    with isolated.begin() as first:
+        first.execute(sa.insert(shop.hold).values(tenant_id="acme", note_id=1))
+        with isolated.begin() as second:
+            second.execute(sa.text("SET LOCAL lock_timeout = '5s'"))
+            second.execute(sa.insert(shop.hold).values(tenant_id="acme", note_id=2))
+        first.execute(sa.insert(shop.hold).values(tenant_id="acme", note_id=3))
+    assert shop.count("legal_hold") == 3
 
 
 @pytest.mark.promise("sweep-gives-way")

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.acceptance.cleanup_rig import Shop
 from tests.acceptance.cli_rig import ok, run
 
 from redrive import Redrive
@@ -113,3 +114,19 @@ def test_an_application_may_say_it_and_a_setting_says_it_over_it(ledger: str, tm
     assert data("purge", "--app", f"{name}:app", "--retention", "delivered=94d", "--dry-run")["delivered"] == 3
     (tmp_path / "redrive.toml").write_text(TABLE)
     assert data("purge", "--app", f"{name}:app", "--dry-run")["delivered"] == 3
+
+
+@pytest.mark.full_except("sqlite")
+def test_uninstall_needs_confirmation_and_is_audited(shop: Shop) -> None:
+    assert "DROP TABLE" in ok("retention", "uninstall", "--sql").out
+    assert json.loads(run("retention", "uninstall", "-o", "json").err)["error"]["param"] == "yes"
+    assert json.loads(run("retention", "uninstall", "--yes", "--tenant", "acme", "-o", "json").err)["error"]
+    assert ok("retention", "install", "--sql", "-o", "json").json == {"sql": ""}
+
+    shop.settings(policy="")  # the last policy has been deleted
+    uninstall = ("retention", "uninstall", "--yes", "--force", "--reason", "moving out", "-o", "json")
+    assert [ok(*uninstall).json["uninstalled"] for _ in range(2)] == [True, False]
+    entries = ok("audit", "list", "-o", "json").json["items"]
+    assert [entry["reason"] for entry in entries if entry["action"] == "retention.uninstalled"] == ["moving out"]
+    shop.settings()
+    assert "CREATE TRIGGER" in ok("retention", "install", "--sql").out

@@ -10,11 +10,12 @@ import sqlalchemy as sa
 from tests.contract.swept_support import Swept
 
 from redrive import Redrive
+from redrive.cleanup.ddl import FUNCTIONS
 from redrive.errors import ConfigError
 
 HOLDS = {"table": "hold", "object": "note_id", "tenant": "tenant"}
 POLICY = {"table": "note", "tenant": "tenant", "age": "at", "keep": "1y", "holds": HOLDS}
-TABLES = ("redrive_hold_change", "redrive_partition", "redrive_receipt", "redrive_sweep")
+TABLES = ("redrive_guard", "redrive_hold_change", "redrive_partition", "redrive_receipt", "redrive_sweep")
 ROLE = "pg_read_all_settings"  # predefined, with no privileges on tables or schemas
 APPLICATION = (
     "CREATE TABLE note (id int PRIMARY KEY, tenant text NOT NULL, at timestamptz NOT NULL)",
@@ -47,8 +48,8 @@ def install_in_public(swept: Swept) -> None:
     install(swept)
     swept.do(
         *(f"ALTER TABLE {table} SET SCHEMA public" for table in TABLES),
-        "ALTER FUNCTION redrive_guard_tenants SET SCHEMA public",
-        "ALTER FUNCTION redrive_guard_tenants SET search_path = public",
+        *(f"ALTER FUNCTION {function} SET SCHEMA public" for function in FUNCTIONS),
+        *(f"ALTER FUNCTION {function} SET search_path = public" for function in FUNCTIONS),
         "DROP SCHEMA redrive_cleanup",
     )
 
@@ -117,3 +118,12 @@ def test_a_role_without_access_to_the_schema_is_told_what_to_grant(swept: Swept)
         app.sweeps.run("notes")
         app.run(burst=True)
     assert swept.notes() == [1]
+
+
+@pytest.mark.parametrize("table", ["note", "public.note"])
+def test_a_missing_usage_grant_on_the_applications_schema_has_a_hint(swept: Swept, table: str) -> None:
+    install(swept)
+    swept.do("REVOKE USAGE ON SCHEMA public FROM PUBLIC")
+    policy = {**POLICY, "table": table, "database": with_option(swept, "role", ROLE)}
+    with Redrive(swept.ledger, cleanup={"notes": policy}) as app:
+        assert [finding.hint for finding in app.sweeps.check()] == [f"GRANT USAGE ON SCHEMA public TO {ROLE}"]

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from sqlalchemy import Connection
 
+from redrive.cleanup import archive_tables
 from redrive.cleanup.columns import split_name
 from redrive.cleanup.graph import Graph
 from redrive.cleanup.hold_check import Problem
@@ -78,3 +79,6 @@ def to_sweep(graph: Graph) -> Iterator[Need]:
     yield from (Need(RECEIPT.name, privilege, "write and verify receipts") for privilege in ("SELECT", "INSERT"))
     if graph.guards:
         yield Need(HOLD_CHANGE.name, "SELECT", "read hold versions")
+    for table in archive_tables.tables_for(policy):
+        for privilege in ("SELECT", "INSERT", "UPDATE", "DELETE"):
+            yield Need(table.name, privilege, "store archived rows and pending jobs")

@@ -1,40 +1,38 @@
-"""redrive's tables in a swept database, and the guard lock.
+"""redrive's tables in a swept database.
 
 The tables record what each sweep was authorised to delete and what it deleted. They are in the swept database so that
 they commit together with the deletions. Times are microseconds since the Unix epoch.
 
 On PostgreSQL they are created in a separate schema, which migration tools ignore. Names stay unqualified and each
 transaction appends that schema to its search path, so tables installed in the application's schema are found first.
-
-The guard is a per-tenant lock that serialises placing a legal hold with deleting rows.
 """
 
 from __future__ import annotations
 
 import json
-import logging
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
+from importlib import import_module
 from importlib.resources import files
 from typing import Any, Final
 
 import sqlalchemy as sa
-from sqlalchemy import JSON, BigInteger, Column, Connection, Index, Integer, MetaData, Table, Text, UniqueConstraint
-from sqlalchemy.sql.elements import quoted_name
+from sqlalchemy import JSON, BigInteger, Column, Connection, Integer, MetaData, Table, Text, UniqueConstraint
 
-from redrive.cleanup.columns import quoted, split_name
-from redrive.cleanup.policy import Holds
+from redrive.cleanup.policy import RetentionPolicy
 from redrive.errors import ConfigError
 from redrive.ledger.statements import read
 from redrive.ledger.tx import Dialect
 
-_INSTALLING: Final = 0x72656472_73776565
-"""The advisory lock for installation. Concurrent `CREATE ... IF NOT EXISTS` statements can fail without it."""
-EVERY_TENANT: Final = ""
-"""The guard's tenant name for holds that apply to all tenants."""
 _ours: Final = MetaData()
-_log = logging.getLogger("redrive.cleanup")
+_FRAGMENTS: Final = ("required_triggers", "own_schema", "search_path")
+_MOVED: Final = {
+    "install": "installation",
+    **dict.fromkeys(
+        ("EVERY_TENANT", "admit_alone", "check_holds", "hold_version", "share_guard", "stop_batches"), "guard"
+    ),
+}
 
 
 def _column(name: str, kind: Any, **more: Any) -> Column[Any]:
@@ -46,11 +44,10 @@ HOLD_CHANGE: Final = Table(
     _ours,
     _column("tenant", Text),
     _column("changes", BigInteger),
-    Index("redrive_hold_change_tenant", "tenant", "changes"),
 )
 """Counts inserts and updates of each tenant's holds. A receipt records the count that its batch saw.
 
-The triggers only insert rows. Updating a counter could cause serialization failures between concurrent holds.
+The count is the sum of the tenant's rows. The primary key depends on the dialect: see ``sql/installation.sql``.
 """
 
 SWEEP: Final = Table(
@@ -121,74 +118,33 @@ RECEIPT: Final = Table(
 )
 """One row per batch that deleted anything."""
 
+GUARD: Final = Table(
+    "redrive_guard",
+    MetaData(),  # workers do not need this table
+    _column("policy", Text),
+    _column("table_name", Text),
+    _column("trigger_name", Text),
+)
+"""The triggers that each policy needs, so that one application's installation does not remove another's.
+
+The primary key depends on the dialect: see ``sql/installation.sql``.
+"""
+
+
+@cache
+def sql_text(name: str, dialect: Dialect = "postgres") -> str:
+    """Load a statement from ``sql/``, expanding each ``{fragment}`` that names another statement."""
+    texts = read(files("redrive.cleanup") / "sql", dialect)
+    text = texts[name]
+    for fragment in _FRAGMENTS:
+        text = text.replace(f"{{{fragment}}}", texts.get(fragment, ""))
+    return text
+
 
 @cache
 def statement(name: str, dialect: Dialect = "postgres") -> sa.TextClause:
-    """Load a statement from ``sql/``, expanding the fragments ``{lacking}`` and ``{own_schema}``."""
-    texts = read(files("redrive.cleanup") / "sql", dialect)
-    text = texts[name]
-    for fragment in ("lacking", "own_schema"):
-        text = text.replace(f"{{{fragment}}}", texts.get(fragment, ""))
-    return sa.text(text)
-
-
-def install(db: Connection, holds: Iterable[Holds]) -> None:
-    """Create redrive's missing tables and columns, and the triggers that make legal hold changes wait for a batch."""
-    dialect = dialect_of(db)
-    if dialect == "postgres":
-        db.execute(sa.select(sa.func.pg_advisory_xact_lock(_INSTALLING)))
-        schema = _prepare_schema(db)
-        with _creating_in(db, schema):
-            _ours.create_all(db)
-        # Replace an existing function in place, because the installed triggers refer to it.
-        with _creating_in(db, db.scalar(statement("function_schema")) or schema):
-            db.execute(statement("guard_function"))
-    else:
-        _ours.create_all(db)
-    for table, column in _missing(db):
-        names = {"table": table.name, "column": column.name, "type": column.type.compile(db.dialect)}
-        db.execute(sa.text(db.execute(statement("add_column", dialect), names).scalar_one()))
-    for one in holds:
-        check_holds(db, one)
-        for (command,) in db.execute(statement("guard_triggers", dialect), _trigger_parameters(one, dialect)).all():
-            db.execute(sa.text(command))
-        _count(db, one)
-
-
-def _prepare_schema(db: Connection) -> str:
-    """Return the quoted name of the schema for redrive's tables, creating it for a new installation."""
-    found = db.execute(statement("install_schemas")).one()
-    if found.installed is not None:
-        return str(found.installed)
-    if found.current is None:
-        raise ConfigError("the search_path contains no usable schema", param="database", hint="add your tables' schema")
-    _check_schema_access(db)
-    if not found.present:
-        if not found.may_create:
-            _log.warning(
-                "this role cannot create the schema %s, so the redrive_* tables are installed in %s;"
-                " exclude them from generated migrations",
-                found.separate,
-                found.current,
-            )
-            return str(found.current)
-        db.execute(sa.schema.CreateSchema(quoted_name(found.separate, False)))
-    return str(found.separate)
-
-
-def _check_schema_access(db: Connection) -> None:
-    """Raise :class:`ConfigError` if the role cannot use redrive's schema. The search path skips it silently."""
-    if dialect_of(db) == "postgres" and (denied := db.execute(statement("denied_schema")).first()):
-        on = f"SCHEMA {denied.schema} TO {denied.role}"
-        hint = f"GRANT USAGE ON {on}; GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN {on}"
-        raise ConfigError(f"role {denied.role} cannot access the schema {denied.schema}", param="cleanup", hint=hint)
-
-
-@contextmanager
-def _creating_in(db: Connection, schema: str) -> Iterator[None]:
-    path = db.scalar(sa.select(sa.func.current_setting("search_path")))
-    with _setting(db, "search_path", f"{schema}, {path}"):
-        yield
+    """Return a statement from ``sql/``, ready to execute."""
+    return sa.text(sql_text(name, dialect))
 
 
 @contextmanager
@@ -218,40 +174,9 @@ def own_time(db: Connection) -> int:
     return int(db.execute(statement("own_time", dialect_of(db))).scalar_one())
 
 
-def check_holds(db: Connection, holds: Holds) -> None:
-    """Raise :class:`ConfigError` if the legal hold table is a view, since base table writes would bypass triggers."""
-    schema, table = split_name(holds.table)
-    if table in sa.inspect(db).get_view_names(schema):
-        raise ConfigError(f"{holds.table} is a view", param="holds", hint="name the table that holds are written to")
-
-
-def _count(db: Connection, holds: Holds) -> None:
-    """Initialise each tenant's counter of legal hold changes to its number of existing holds."""
-    schema, table = split_name(holds.table)
-    named = sa.table(quoted_name(table, True), schema=schema)
-    of = sa.literal(EVERY_TENANT) if holds.tenant is None else sa.column(quoted_name(holds.tenant, True))
-    tenant = sa.func.lower(sa.func.coalesce(sa.cast(of, Text), EVERY_TENANT)).label("tenant")
-    found = sa.select(tenant, sa.func.count().label("changes")).select_from(named).group_by(tenant).subquery()
-    new = sa.select(found).where(found.c.tenant.not_in(sa.select(HOLD_CHANGE.c.tenant)))
-    db.execute(sa.insert(HOLD_CHANGE).from_select(["tenant", "changes"], new))
-
-
 def dialect_of(db: Connection) -> Dialect:
     """Return the connection's SQL dialect."""
     return "postgres" if db.dialect.name == "postgresql" else "sqlite"
-
-
-def _trigger_parameters(holds: Holds, dialect: Dialect) -> dict[str, str | None]:
-    """Return the parameters of the trigger statements: the hold table and its tenant column."""
-    table = quoted(holds.table) if dialect == "postgres" else split_name(holds.table)[1]
-    return {"holds": table, "column": holds.tenant}
-
-
-def _missing(db: Connection) -> list[tuple[Table, Column[Any]]]:
-    """Return the columns missing from redrive's tables, for example after an upgrade."""
-    found = sa.inspect(db).get_multi_columns(filter_names=[table.name for table in _ours.sorted_tables])
-    there = {(table, column["name"]) for (_, table), columns in found.items() for column in columns}
-    return [(table, one) for table in _ours.sorted_tables for one in table.c if (table.name, one.name) not in there]
 
 
 def add_partitions(db: Connection, rows: list[dict[str, Any]]) -> None:
@@ -262,55 +187,36 @@ def add_partitions(db: Connection, rows: list[dict[str, Any]]) -> None:
         db.execute(sa.insert(PARTITION), rows)
 
 
-def check_installed(db: Connection) -> None:
-    """Raise :class:`ConfigError` unless redrive's tables are installed and up to date."""
-    for table, column in _missing(db)[:1]:
-        _check_schema_access(db)
+def missing_columns(db: Connection, tables: Sequence[Table]) -> list[Column[Any]]:
+    """Return the columns of ``tables`` that the database lacks, including all columns of a missing table."""
+    reflected = sa.inspect(db).get_multi_columns(filter_names=[table.name for table in tables])
+    present = {(table, column["name"]) for (_, table), columns in reflected.items() for column in columns}
+    return [column for table in tables for column in table.c if (table.name, column.name) not in present]
+
+
+def check_installed(db: Connection, policy: RetentionPolicy | None = None) -> None:
+    """Raise :class:`ConfigError` unless the tables that every sweep needs, and those of ``policy``, are up to date."""
+    from redrive.cleanup.archive_tables import tables_for  # that module imports this one
+
+    optional = [] if policy is None else tables_for(policy)
+    for column in missing_columns(db, [*_ours.sorted_tables, *optional])[:1]:
+        check_schema_access(db)
+        table = column.table
         what = f"table {table.name}" if column is next(iter(table.c)) else f"column {table.name}.{column.name}"
         raise ConfigError(f"the swept database has no {what}", param="cleanup", hint="run: redrive retention install")
 
 
-def share_guard(db: Connection, sweep: str, tenant: str) -> None:
-    """Wait for uncommitted holds on the tenant and cancellations of the sweep, and block new ones until commit.
-
-    Call this before reading holds, so that the read sees all of them. SQLite has a single writer and needs no guard.
-    """
-    if db.dialect.name == "postgresql":
-        names = [f"redrive tenant {EVERY_TENANT}", f"redrive tenant {tenant}", f"redrive sweep {sweep}"]
-        db.execute(statement("guard_share"), {"names": names}).all()
-
-
-def stop_batches(db: Connection, sweep: str) -> None:
-    """Wait for the sweep's running batches, and block new ones until this transaction ends."""
-    _alone(db, f"redrive sweep {sweep}")
+def check_schema_access(db: Connection) -> None:
+    """Raise :class:`ConfigError` if the role lacks USAGE on a schema it needs. The search path skips it silently."""
+    if dialect_of(db) == "postgres" and (denied := db.execute(statement("denied_schema")).first()):
+        on = f"SCHEMA {denied.schema} TO {denied.role}"
+        hint = f"GRANT USAGE ON {on}"
+        if denied.is_ours:
+            hint += f"; GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN {on}"
+        raise ConfigError(f"role {denied.role} cannot access the schema {denied.schema}", param="cleanup", hint=hint)
 
 
-def admit_alone(db: Connection, sweep: str) -> None:
-    """Block other transactions from adding partitions to the sweep until this one ends."""
-    _alone(db, f"redrive admission {sweep}")
-
-
-def _alone(db: Connection, name: str) -> None:
-    if db.dialect.name == "postgresql":
-        db.execute(statement("guard_alone"), {"name": name}).all()
-
-
-def hold_version(db: Connection, holds: Holds | None, tenant: str) -> int | None:
-    """Return a counter of changes to the tenant's holds, or None if no trigger counts them.
-
-    Raises :class:`ConfigError` if the guard triggers are missing on PostgreSQL, where deleting would then be unsafe.
-    """
-    if holds is None:
-        return None
-    dialect = dialect_of(db)
-    parameters = {**_trigger_parameters(holds, dialect), "tenant": tenant}
-    missing, version = db.execute(statement("hold_version", dialect), parameters).one()
-    if missing and dialect == "sqlite":
-        return None
-    if missing:
-        raise ConfigError(
-            f"{holds.table} lacks the triggers that make a sweep wait for new holds",
-            param="cleanup",
-            hint="run: redrive retention install; until then nothing is deleted",
-        )
-    return int(version)
+def __getattr__(name: str) -> Any:
+    if name not in _MOVED:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(f"redrive.cleanup.{_MOVED[name]}"), name)

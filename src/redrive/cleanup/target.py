@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import sqlite3
 import threading
 import time
@@ -53,6 +54,8 @@ def explained() -> Iterator[None]:
         hint = "nothing was deleted; check the policy's database option, which defaults to the ledger's database"
         if in_the_way(exc):
             hint = "the table is locked or busy; try again later"
+        elif denied := re.fullmatch("permission denied for schema (.+)", words):
+            hint = f'GRANT USAGE ON SCHEMA "{denied[1]}" TO the role that redrive connects as'
         raise SweptDatabaseError(f"error from the swept database: {words}", param="cleanup", hint=hint) from exc
 
 
@@ -148,7 +151,7 @@ class Target:
         known = self._rows.get(policy)
         if known is None or time.monotonic() > known[0]:
             with self.reading() as db:
-                check_installed(db)
+                check_installed(db, policy)
                 known = self._rows[policy] = time.monotonic() + KNOWN_S, Rows.of(db, policy)
         return known[1]
 

@@ -17,4 +17,24 @@ CROSS JOIN LATERAL (VALUES
         END
     )
 ) AS needed (privilege, granted)
-WHERE relname = :table AND coalesce(nspname = :schema, pg_table_is_visible(class.oid)) AND NOT granted
+WHERE relname = :table AND NOT granted AND coalesce(
+    nspname = :schema,
+    class.oid = to_regclass(quote_ident(relname)),
+    nspname IN ({search_path}))
+
+-- name: search_path (postgres)
+-- A fragment: the schemas in the search_path setting. Unlike current_schemas, it includes those without USAGE.
+SELECT replace(btrim(entry, ' "'), '$user', current_user)
+FROM unnest(string_to_array(current_setting('search_path'), ',')) AS entry
+
+-- name: denied_schema (postgres)
+-- A schema without USAGE that hides redrive's tables from the role, or leaves it without any schema.
+SELECT quote_ident(nspname) AS schema, quote_ident(current_user) AS role, nspname <> name AS is_ours
+FROM ({search_path}) AS path (name)
+JOIN pg_namespace AS space ON nspname = name OR quote_ident(nspname) = {own_schema}
+WHERE NOT has_schema_privilege(space.oid, 'USAGE') AND (
+    current_schema() IS NULL
+    OR nspname <> name AND name = ANY (current_schemas(false))
+    OR to_regclass('redrive_sweep') IS NULL AND nspname = name AND name = (
+        SELECT first FROM ({search_path}) AS path (first) WHERE to_regnamespace(quote_ident(first)) IS NOT NULL LIMIT 1))
+ORDER BY is_ours

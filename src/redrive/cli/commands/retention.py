@@ -1,4 +1,4 @@
-"""``retention``: draft, check and install cleanup policies."""
+"""``retention``: draft, check, install and uninstall cleanup policies."""
 
 from __future__ import annotations
 
@@ -14,6 +14,13 @@ from redrive.cli.session import Session
 group = typer.Typer(help="Draft, check and install cleanup policies for your tables.", no_args_is_help=True)
 IN_THE_WAY = 5
 NO_POLICY = "there is no policy yet: draft one with redrive retention suggest TABLE"
+_Sql = Annotated[bool, typer.Option("--sql", help="Print the SQL for your own migrations, and change nothing")]
+_Database = Annotated[
+    str | None,
+    typer.Option(
+        "--database", help="Only this database, as a URL or env:NAME (default: every policy's)", metavar="URL"
+    ),
+]
 
 
 def suggest(
@@ -71,9 +78,27 @@ def check(
     return IN_THE_WAY if failed else 0
 
 
-def install(session: Session) -> int | None:
-    """Create redrive's tables and hold triggers in the swept databases. Idempotent."""
-    ready = session.app(handlers=True).sweeps.install()
+def install(
+    session: Session,
+    sql: _Sql = False,
+    database: _Database = None,
+    forget: Annotated[
+        list[str] | None,
+        typer.Option("--forget", help="Remove the triggers of this deleted policy (repeatable)", metavar="POLICY"),
+    ] = None,
+    allow_published: Annotated[
+        bool,
+        typer.Option(
+            "--allow-published",
+            help="Install even if a publication includes redrive's tables. Create them on its subscribers first",
+        ),
+    ] = False,
+) -> int | None:
+    """Create or upgrade redrive's tables and hold triggers, and remove unused triggers. Idempotent."""
+    sweeps = session.app(handlers=True).sweeps
+    if sql:
+        return _print_sql(session, sweeps.install_sql(database=database, forget=forget or ()))
+    ready = sweeps.install(database=database, forget=forget or (), allow_published=allow_published)
     if not session.out.is_table:
         session.out.document({"policies": list(ready)})
     elif ready:
@@ -83,6 +108,47 @@ def install(session: Session) -> int | None:
     return 0
 
 
+def uninstall(
+    session: Session,
+    sql: _Sql = False,
+    database: _Database = None,
+    force: Annotated[
+        bool,
+        typer.Option(
+            "--force",
+            help="Uninstall despite unfinished sweeps, archived rows, pending jobs or other applications' policies",
+        ),
+    ] = False,
+    reason: Annotated[
+        str | None, typer.Option("--reason", help="Reason to record in the audit log", metavar="TEXT")
+    ] = None,
+    yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask for confirmation")] = False,
+) -> int | None:
+    """Drop redrive's triggers and tables from the swept databases. Permanently deletes all receipts and archives."""
+    sweeps = session.app(handlers=True).sweeps
+    script = sweeps.uninstall_sql(database=database, force=force)
+    if sql:
+        return _print_sql(session, script)
+    removed = False
+    if script:
+        session.out.confirm("drop redrive's triggers and tables, and delete all sweep receipts and archives?", yes=yes)
+        removed = sweeps.uninstall(database=database, force=force, reason=reason, actor=session.actor)
+    if session.out.is_table:
+        session.out.line("uninstalled" if removed else "nothing is installed")
+    else:
+        session.out.document({"uninstalled": removed})
+    return 0
+
+
+def _print_sql(session: Session, script: str) -> int:
+    if session.out.is_table:
+        session.out.raw(script.rstrip("\n") or "-- Nothing to change.")
+    else:
+        session.out.document({"sql": script})
+    return 0
+
+
 command(group, "suggest")(suggest)
 command(group, "check")(check)
 command(group, "install")(install)
+command(group, "uninstall", settings=("actor",))(uninstall)

@@ -1,0 +1,168 @@
+"""Install, upgrade and uninstall redrive in a swept database.
+
+Each operation is planned as a list of statements, which is then printed or executed in one transaction.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+import sqlalchemy as sa
+from sqlalchemy import Connection, Table
+
+from redrive.cleanup import archive_tables, replication
+from redrive.cleanup.ddl import FUNCTIONS, LEGACY_FUNCTION, Ddl
+from redrive.cleanup.policy import Holds, RetentionPolicy
+from redrive.cleanup.schema import guarded_tables, read_schema
+from redrive.cleanup.tables import GUARD, HOLD_CHANGE, PARTITION, RECEIPT, SWEEP, dialect_of, statement
+from redrive.cleanup.triggers import TriggerChanges
+from redrive.errors import ConfigError, Conflict
+
+_INSTALLING: Final = 0x72656472_73776565
+"""The advisory lock that serialises installations, including those of earlier releases."""
+_REQUIRED: Final = (SWEEP, PARTITION, RECEIPT, HOLD_CHANGE, GUARD)
+
+
+@dataclass(frozen=True, slots=True)
+class SchemaChange:
+    """The statements that install or uninstall redrive in one database."""
+
+    statements: Sequence[str]
+    publications: Sequence[str] = ()
+    """The publications whose subscribers must apply the statements first."""
+    unguarded: Sequence[str] = ()
+    """The tables that lose a guard because no policy needs it."""
+    kept: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The tables whose guard stays only for policies that this application does not define, by policy."""
+
+    def apply(self, db: Connection, *, allow_published: bool = False) -> None:
+        """Execute the statements. Raises :class:`ConfigError` if that could stop a logical replication subscriber."""
+        if self.publications and not allow_published:
+            raise ConfigError(
+                f"publication {', '.join(self.publications)} includes the redrive_* tables,"
+                " so creating or changing them would stop its subscribers",
+                param="cleanup",
+                hint=replication.FIX,
+            )
+        for sql in self.statements:
+            db.exec_driver_sql(sql, execution_options={"no_parameters": True})
+
+
+def lock_installation(db: Connection) -> None:
+    """Block other installations until the transaction ends. Call this before planning a change in order to apply it."""
+    if dialect_of(db) == "postgres":
+        db.execute(sa.select(sa.func.pg_advisory_xact_lock(_INSTALLING)))
+
+
+def install(db: Connection, holds: Iterable[Holds]) -> None:
+    """Create or upgrade redrive's required tables and the guards of ``holds``. Removes no guard."""
+    lock_installation(db)
+    ddl, guards = Ddl(db), list(holds)
+    triggers = TriggerChanges(db, ddl)
+    for guard in guards:
+        triggers.require(guard)
+    SchemaChange(*_installation(db, ddl, _REQUIRED, guards, triggers)).apply(db)
+
+
+def plan_install(db: Connection, policies: Sequence[RetentionPolicy], forget: Collection[str] = ()) -> SchemaChange:
+    """Plan the tables and guards that ``policies`` need, and the removal of guards that no policy needs.
+
+    ``forget`` names deleted policies. Any other policy that is not in ``policies`` keeps its guards, because it may
+    belong to another application. No guard is removed while a policy does not fit the schema.
+    """
+    ddl = Ddl(db)
+    triggers = TriggerChanges(db, ddl)
+    guards, unresolved = {}, False
+    for policy in policies:
+        try:
+            guards[policy.name] = read_schema(db, policy).guards
+        except ConfigError:
+            guards[policy.name], unresolved = guarded_tables(db, policy), True
+    users = triggers.other_users(known=() if unresolved else [*guards, *forget])
+    required = {holds: triggers.require(holds) for needed in guards.values() for holds in needed}
+    for name, needed in guards.items():
+        for trigger in (trigger for holds in needed for trigger in required[holds]):
+            users.setdefault(trigger, set()).add(name)
+    unused = [] if unresolved else [trigger for trigger, names in users.items() if not names]
+    triggers.remove(unused)
+
+    optional = dict.fromkeys(table for policy in policies for table in archive_tables.tables_for(policy))
+    statements, publications = _installation(db, ddl, [*_REQUIRED, *optional], required, triggers)
+    foreign = {trigger: names for trigger, names in users.items() if names.isdisjoint(guards)}
+    kept = {
+        name: sorted({trigger.table for trigger, names in foreign.items() if name in names})
+        for name in sorted(set().union(*foreign.values()))
+    }
+    unguarded = sorted({trigger.table for trigger in unused})
+    return SchemaChange([*statements, *triggers.record(users)], publications, unguarded, kept)
+
+
+def _installation(
+    db: Connection, ddl: Ddl, tables: Sequence[Table], guards: Iterable[Holds], triggers: TriggerChanges
+) -> tuple[list[str], list[str]]:
+    """Return the statements of an installation, and the publications that its table changes affect."""
+    create, upgrade = list(ddl.create_tables(tables)), ddl.upgrade_hold_change()
+    statements = [
+        *ddl.create_schema(),
+        *create,
+        *ddl.create_indexes(tables),
+        *(sql for holds in guards for sql in ddl.count_holds(holds)),  # scans the hold tables before they are locked
+        *ddl.create_functions(),
+        *triggers.statements(),
+        *upgrade,  # last, because writers also lock a hold table before the counter table
+    ]
+    return statements, replication.publications(db, ddl.schema) if create or upgrade else []
+
+
+def plan_uninstall(db: Connection) -> SchemaChange:
+    """Plan the removal of redrive's triggers, functions, tables and schema."""
+    ddl = Ddl(db)
+    triggers = TriggerChanges(db, ddl)
+    triggers.remove(triggers.installed)
+    tables = [*reversed(archive_tables.OPTIONAL.sorted_tables), *_REQUIRED]
+    statements = [
+        *triggers.statements(),
+        *(f"DROP FUNCTION {function.name}()" for name in FUNCTIONS if (function := ddl.installed_function(name))),
+        *(f"DROP TABLE {ddl.name(table)}" for table in tables if ddl.exists(table)),
+    ]
+    contents = {
+        "schema": ddl.separate_schema,
+        "names": [*(table.name for table in tables), *FUNCTIONS, LEGACY_FUNCTION],
+    }
+    if ddl.separate_schema and db.scalar(statement("schema_is_removable"), contents):
+        statements.append(f"DROP SCHEMA {ddl.separate_schema}")
+    return SchemaChange(statements, unguarded=sorted({trigger.table for trigger in triggers.installed}))
+
+
+def stop_sweeps(db: Connection) -> None:
+    """Wait for running batches, and block new batches and sweeps until the transaction ends."""
+    ddl = Ddl(db)
+    for table in (PARTITION, SWEEP):
+        if ddl.schema and ddl.exists(table):
+            db.execute(sa.text(f"LOCK TABLE {table.name} IN EXCLUSIVE MODE"))
+
+
+def check_unused(db: Connection, policies: Collection[str]) -> None:
+    """Raise :class:`Conflict` if uninstalling would lose unfinished work, or affect a policy not in ``policies``."""
+    if reasons := list(_uses(db, policies)):
+        raise Conflict(
+            f"redrive is still in use in the swept database: {'; '.join(reasons)}",
+            param="force",
+            hint="finish or cancel the sweeps and wait for the archive to expire, or pass --force to uninstall anyway",
+        )
+
+
+def _uses(db: Connection, policies: Collection[str]) -> Iterator[str]:
+    ddl = Ddl(db)
+    if ddl.exists(SWEEP) and ddl.exists(PARTITION):
+        has_work = sa.exists().where(PARTITION.c.sweep == SWEEP.c.sweep, PARTITION.c.result.is_(None))
+        unfinished = SWEEP.c.cancelled_at.is_(None), SWEEP.c.admitted_at.is_(None) | has_work
+        for sweep in db.scalars(sa.select(SWEEP.c.sweep).where(*unfinished).order_by(SWEEP.c.sweep).limit(3)):
+            yield f"sweep {sweep} is unfinished"
+    for name, contents in (("redrive_archive_part", "archived rows"), ("redrive_outbox", "pending jobs")):
+        if sa.inspect(db).has_table(name) and db.scalar(sa.select(sa.exists().select_from(sa.table(name)))):
+            yield f"{name} contains {contents}"
+    for policy in sorted(TriggerChanges(db, ddl).recorded_policies().difference(policies)):
+        yield f"policy {policy}, which this application does not define, has a guard"

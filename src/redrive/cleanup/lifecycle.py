@@ -1,0 +1,105 @@
+"""Run installations and uninstallations across the swept databases of an application."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection, Iterable, Sequence
+from functools import partial
+
+from sqlalchemy import Connection
+
+from redrive.cleanup import installation
+from redrive.cleanup.installation import SchemaChange
+from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.target import Target, Targets
+
+_log = logging.getLogger("redrive.cleanup")
+
+
+class Lifecycle:
+    """The databases of ``policies``, or only ``database`` (a URL or ``env:NAME``) if it is set.
+
+    Without any policy, removal applies to the ledger's database.
+    """
+
+    def __init__(self, targets: Targets, policies: Iterable[RetentionPolicy], database: str | None = None) -> None:
+        self._databases: dict[Target, list[RetentionPolicy]] = {}
+        for policy in policies:
+            self._databases.setdefault(targets.of(policy), []).append(policy)
+        self._default = lambda: targets.of(RetentionPolicy("", "", None, "", 0, None, database=database))
+        if database is not None:
+            target = self._default()
+            self._databases = {target: self._databases.get(target, [])}
+
+    def install(self, forget: Collection[str], *, allow_published: bool) -> list[str]:
+        """Install in each database in its own transaction, and return the names of their policies."""
+
+        def install(policies: Sequence[RetentionPolicy], db: Connection) -> None:
+            installation.lock_installation(db)
+            change = installation.plan_install(db, policies, forget)
+            change.apply(db, allow_published=allow_published)
+            for table in change.unguarded:
+                _log.info("removed a guard that no policy needs from %s", table)
+            for policy, tables in change.kept.items():
+                _log.warning(
+                    "kept the guard on %s for policy %s, which this application does not define;"
+                    " if the policy was deleted, run: redrive retention install --forget %s",
+                    *(", ".join(tables), policy, policy),
+                )
+
+        for target, policies in self._selected(or_default=bool(forget)):
+            target.altering(partial(install, policies))
+        return sorted(policy.name for policies in self._databases.values() for policy in policies)
+
+    def install_sql(self, forget: Collection[str]) -> str:
+        """Return the script that :meth:`install` would run."""
+        return self._script(partial(installation.plan_install, forget=forget), or_default=bool(forget))
+
+    def uninstall(self, audit: Callable[[], object], *, force: bool) -> bool:
+        """Uninstall from each database, and return whether anything was installed.
+
+        ``audit`` is called after every database has been checked, and before the first is changed.
+        """
+
+        def uninstall(policies: Sequence[RetentionPolicy], db: Connection) -> None:
+            installation.lock_installation(db)
+            installation.stop_sweeps(db)
+            _plan_uninstall(db, policies, force=force).apply(db)
+
+        if not self.uninstall_sql(force=force):
+            return False
+        audit()
+        for target, policies in self._selected(or_default=True):
+            target.altering(partial(uninstall, policies))
+        return True
+
+    def uninstall_sql(self, *, force: bool) -> str:
+        """Return the script that :meth:`uninstall` would run."""
+        return self._script(partial(_plan_uninstall, force=force), or_default=True)
+
+    def _selected(self, *, or_default: bool) -> list[tuple[Target, list[RetentionPolicy]]]:
+        return list(self._databases.items()) or ([(self._default(), [])] if or_default else [])
+
+    def _script(
+        self, plan: Callable[[Connection, Sequence[RetentionPolicy]], SchemaChange], *, or_default: bool
+    ) -> str:
+        sections = []
+        for target, policies in self._selected(or_default=or_default):
+            with target.reading() as db:
+                change = plan(db, policies)
+            if not change.statements:
+                continue
+            comments = ["Run these statements in one transaction."]
+            if policies:
+                comments.append(f"They are for the database of: {', '.join(policy.name for policy in policies)}.")
+            if change.publications:
+                comments.append(f"Run them on every subscriber of {', '.join(change.publications)} first.")
+            header = "".join(f"-- {line}\n" for comment in comments for line in comment.splitlines())
+            sections.append(header + "".join(f"\n{sql};\n" for sql in change.statements))
+        return "\n".join(sections)
+
+
+def _plan_uninstall(db: Connection, policies: Sequence[RetentionPolicy], *, force: bool) -> SchemaChange:
+    if not force:
+        installation.check_unused(db, [policy.name for policy in policies])
+    return installation.plan_uninstall(db)

@@ -1,0 +1,42 @@
+"""Detect publications that include redrive's tables. A subscriber stops at the first change to a table it lacks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.tables import SWEEP, dialect_of, statement
+
+FIX: Final = (
+    "apply the output of `redrive retention install --sql` to every subscriber, then run"
+    " `redrive retention install --allow-published`; or publish only your own tables"
+)
+
+
+def publications(db: Connection, schema: str) -> list[str]:
+    """Return the publications that automatically include each table of ``schema``, which is quoted."""
+    if dialect_of(db) == "sqlite":
+        return []
+    names = list(db.scalars(statement("publications")))
+    if (db.dialect.server_version_info or ()) >= (15,):
+        names += db.scalars(statement("schema_publications"), {"schema": schema})
+    return sorted(names)
+
+
+def problems(db: Connection) -> Iterator[tuple[bool, str, str | None]]:
+    """Yield a finding for ``retention check`` if redrive's installed tables are published.
+
+    It is an error only before the first sweep of an installation by an earlier release, which did not check for this.
+    """
+    if dialect_of(db) == "sqlite":
+        return
+    if names := publications(db, db.scalar(statement("table_schema"), {"name": SWEEP.name})):
+        what = f"publication {', '.join(names)} includes the redrive_* tables, and a subscriber that lacks them stops"
+        if db.scalar(statement("hold_change_is_current")) or db.execute(sa.select(SWEEP.c.sweep).limit(1)).first():
+            yield False, what, "create the tables on every subscriber, for example with pg_dump --schema-only"
+        else:
+            hint = "copy the tables to every subscriber with pg_dump --schema-only; then " + FIX
+            yield True, what, hint
