@@ -120,7 +120,8 @@ def test_an_application_may_say_it_and_a_setting_says_it_over_it(ledger: str, tm
 def test_uninstall_needs_confirmation_and_is_audited(shop: Shop) -> None:
     assert "DROP TABLE" in ok("retention", "uninstall", "--sql").out
     assert json.loads(run("retention", "uninstall", "-o", "json").err)["error"]["param"] == "yes"
-    assert json.loads(run("retention", "uninstall", "--yes", "--tenant", "acme", "-o", "json").err)["error"]
+    shop.settings(more='tenant = "acme"\n')
+    assert json.loads(run("retention", "uninstall", "--yes", "-o", "json").err)["error"]["param"] == "tenant"
     assert ok("retention", "install", "--sql", "-o", "json").json == {"sql": ""}
 
     shop.settings(policy="")  # the last policy has been deleted

@@ -113,6 +113,17 @@ def test_uninstall_refuses_during_a_sweep_unless_forced(swept: Swept) -> None:
     swept.do(HOLD)
 
 
+@pytest.mark.parametrize("table", ["redrive_archive_part", "redrive_outbox"])
+def test_uninstall_refuses_to_lose_archived_rows_or_pending_jobs(swept: Swept, table: str) -> None:
+    swept.make()
+    with swept.app(notes=NOTES) as app:
+        swept.do(f"CREATE TABLE {table} AS SELECT 1 AS id")
+        with pytest.raises(Conflict, match=table):
+            app.sweeps.uninstall()
+        swept.do(f"DELETE FROM {table}")
+        assert app.sweeps.uninstall()
+
+
 def test_the_hold_counter_has_one_row_per_tenant_on_sqlite(tmp_path: Path) -> None:
     swept = Swept.at(f"sqlite:///{tmp_path}/shop.db", tmp_path)
     swept.make()

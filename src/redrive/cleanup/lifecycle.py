@@ -26,7 +26,8 @@ class Lifecycle:
         self._databases: dict[Target, list[RetentionPolicy]] = {}
         for policy in policies:
             self._databases.setdefault(targets.of(policy), []).append(policy)
-        self._default = lambda: targets.of(RetentionPolicy("", "", None, "", 0, None, database=database))
+        self._targets = targets
+        self._database = database
         if database is not None:
             target = self._default()
             self._databases = {target: self._databases.get(target, [])}
@@ -76,6 +77,9 @@ class Lifecycle:
     def uninstall_sql(self, *, force: bool) -> str:
         """Return the script that :meth:`uninstall` would run."""
         return self._script(partial(_plan_uninstall, force=force), or_default=True)
+
+    def _default(self) -> Target:
+        return self._targets.of(RetentionPolicy("", "", None, "", 0, None, database=self._database))
 
     def _selected(self, *, or_default: bool) -> list[tuple[Target, list[RetentionPolicy]]]:
         return list(self._databases.items()) or ([(self._default(), [])] if or_default else [])

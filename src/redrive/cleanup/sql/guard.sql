@@ -14,7 +14,7 @@ FROM locks AS writer JOIN locks AS own USING (virtualtransaction)
 WHERE EXISTS (
         SELECT FROM lock_keys
         WHERE CASE WHEN pg_try_advisory_lock(writers) THEN NOT pg_advisory_unlock(writers) ELSE true END)
-    AND writer.locktype = 'advisory' AND writer.mode = 'ShareLock' AND writer.pid <> pg_backend_pid()
+    AND writer.locktype = 'advisory' AND writer.mode = 'ShareLock' AND writer.pid IS DISTINCT FROM pg_backend_pid()
     AND writer.database = (SELECT oid FROM pg_database WHERE datname = current_database())
     AND (CAST(writer.classid AS bigint) << 32 | CAST(writer.objid AS bigint)) IN (SELECT writers FROM lock_keys)
     AND own.locktype = 'transactionid'

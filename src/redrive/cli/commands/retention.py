@@ -10,6 +10,7 @@ from redrive.cli.command import command
 from redrive.cli.commands.sweep_output import print_impact
 from redrive.cli.output import plural
 from redrive.cli.session import Session
+from redrive.errors import Conflict
 
 group = typer.Typer(help="Draft, check and install cleanup policies for your tables.", no_args_is_help=True)
 IN_THE_WAY = 5
@@ -131,6 +132,12 @@ def uninstall(
         return _print_sql(session, script)
     removed = False
     if script:
+        if session.selected_tenant is not None:
+            raise Conflict(
+                f"uninstalling affects all tenants, but tenant {session.selected_tenant!r} is selected",
+                param="tenant",
+                hint="nothing was changed; to proceed, pass --all-tenants",
+            )
         session.out.confirm("drop redrive's triggers and tables, and delete all sweep receipts and archives?", yes=yes)
         removed = sweeps.uninstall(database=database, force=force, reason=reason, actor=session.actor)
     if session.out.is_table:
