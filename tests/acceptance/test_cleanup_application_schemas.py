@@ -42,7 +42,7 @@ def db(url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sw
 def adopt(db: Swept, table: str, **changes: str) -> None:
     """Create the suggested indexes and configure the suggested policy, with some options replaced by TOML values."""
     policy = ok("retention", "suggest", table).out
-    db.do(*re.findall(r"CREATE INDEX[^;]+", policy))
+    db.do(*re.findall(r"CREATE INDEX[^;]+", policy.replace(" CONCURRENTLY", "")))
     for option in ("max_share", *changes):
         policy = re.sub(rf"(?ms)^{option} = (\[\n.*?^\]|.*?)\n", "", policy)
     with Path("redrive.toml").open("a") as settings:

@@ -18,7 +18,7 @@ def suggested(swept: Swept, table: str, *, children: bool = False) -> dict[str, 
     """Create the suggested indexes and return the suggested policy."""
     with Redrive(swept.ledger) as app:
         text = app.sweeps.suggest(table, database=swept.url)
-    swept.do(*re.findall(r"CREATE INDEX .*;", text))
+    swept.do(*re.findall(r"CREATE INDEX .*;", text.replace(" CONCURRENTLY", "")))
     (policy,) = tomllib.loads(text.replace("  # {", "  {") if children else text)["cleanup"].values()
     return {**policy, "database": swept.url}
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
@@ -12,11 +12,13 @@ from sqlalchemy import Connection, and_
 from sqlalchemy.sql.elements import quoted_name
 from sqlalchemy.types import NullType
 
+from redrive._compat import lazy_names
 from redrive.cleanup import privileges
 from redrive.cleanup.columns import moment, quoted, split_name, table_of, types_of
 from redrive.cleanup.graph import Graph, Reference
 from redrive.cleanup.hold_check import Problem, try_hold
 from redrive.cleanup.impact import short_period
+from redrive.cleanup.indexes import index_problems
 from redrive.cleanup.policy import UNITS, RetentionPolicy
 from redrive.cleanup.references import Catalog
 from redrive.cleanup.rows import Rows
@@ -57,11 +59,13 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
         yield from denied
         return
     rows = Rows.of(db, policy)
-    yield from _indexes(db, rows.graph)
+    catalog = Catalog(db)
+    yield from _key(catalog, rows.graph)
     yield from _references(rows.graph)
     if denied := privileges.missing(db, privileges.to_sweep(rows.graph)):
         yield from denied
         return
+    yield from index_problems(catalog, rows)
     for guard in rows.graph.guards:
         hold_version(db, guard, "")
     for check in (_longer_periods, _columns, _ages, _releases, hidden_health, _lock_timeout):
@@ -69,9 +73,9 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     yield from try_hold(db, rows, policy)
 
 
-def _indexes(db: Connection, graph: Graph) -> Iterator[Problem]:
-    """Report a key that does not identify one row, and missing indexes."""
-    catalog, swept = Catalog(db), graph.policy.table
+def _key(catalog: Catalog, graph: Graph) -> Iterator[Problem]:
+    """Report a key that does not identify one row."""
+    db, swept = catalog.db, graph.policy.table
     if graph.is_postgres and (heir := db.scalar(statement("heirs"), {"name": quoted(swept)})):
         yield (
             True,
@@ -81,24 +85,6 @@ def _indexes(db: Connection, graph: Graph) -> Iterator[Problem]:
     if not graph.unique:
         hint = "set key to the columns of a unique index; on a partitioned table, it includes the partition columns"
         yield True, f"{swept}.{', '.join(graph.key)} is not unique", hint
-    for table, columns, needed in missing_indexes(catalog, graph):
-        hint = f"without it, every batch scans the table: {create_index(db, table, columns)}"
-        yield True, f"{table} has no index that begins with {', '.join(needed)}", hint
-
-
-def missing_indexes(catalog: Catalog, graph: Graph) -> Iterator[tuple[str, tuple[str, ...], tuple[str, ...]]]:
-    """Yield each index without which batches would scan a table: the table, its ideal columns and the required ones."""
-    for table, columns, count in graph.indexes():
-        needed = columns[:count]
-        # A composite reference can be looked up by any of its columns.
-        choices: list[tuple[str, ...]] = [needed] if table == graph.root.table else [(name,) for name in columns]
-        # Rails and Django index a polymorphic reference by its type first, which the child's condition supplies.
-        conditions = [node.path[-1].where or "" for node in graph.nodes[1:] if node.table == table]
-        kind = catalog.type_column(table, columns[0])
-        if kind and conditions and all(kind in where for where in conditions):
-            choices.append((kind, columns[0]))
-        if not any(catalog.has_index(table, one) for one in choices):
-            yield table, columns, needed
 
 
 def _references(graph: Graph) -> Iterator[Problem]:
@@ -226,8 +212,4 @@ def _lock_timeout(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
             )
 
 
-def create_index(db: Connection, table: str, columns: Sequence[str]) -> str:
-    """Return a CREATE INDEX statement."""
-    schema, name = split_name(table)
-    indexed = sa.Table(name, sa.MetaData(), *map(sa.Column, columns), schema=schema)
-    return str(sa.schema.CreateIndex(sa.Index("_".join((name, *columns))[:63], *indexed.c)).compile(db))
+__getattr__ = lazy_names(__name__, "redrive.cleanup.indexes", "create_index")

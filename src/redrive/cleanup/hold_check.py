@@ -21,11 +21,11 @@ from redrive.cleanup.rows import Rows, key_of
 from redrive.cleanup.scope import Key, Scope
 from redrive.cleanup.target import in_the_way
 
-_FAR: Final = 32_503_680_000_000_000
+FAR: Final = 32_503_680_000_000_000
 """The year 3000, by which every row has expired."""
 _TENANTS: Final = 10
 """The number of tenants searched for a row to place the trial hold on."""
-_NOBODY: Final = "0" * 32
+NOBODY: Final = "0" * 32
 """A tenant that is valid as an integer, as text and as a UUID."""
 Problem = tuple[bool, str, str | None]
 """Whether the problem prevents sweeps, its description, and a hint."""
@@ -107,9 +107,9 @@ def _misses(db: Connection, rows: Rows, holds: Holds, protection: Protection) ->
 
 def _free_row(db: Connection, rows: Rows) -> tuple[Scope, Key] | None:
     """Find a row on which to test a legal hold: one that no hold or related row already protects from deletion."""
-    db.execute(*rows.see(Scope(_NOBODY, _FAR), limit=1)).all()  # validates the statement even if the table is empty
-    for tenant, *_ in db.execute(*rows.tenants(None, _FAR, _TENANTS)).all():
-        scope = Scope(tenant, _FAR)
+    db.execute(*rows.see(Scope(NOBODY, FAR), limit=1)).all()  # validates the statement even if the table is empty
+    for tenant, *_ in db.execute(*rows.tenants(None, FAR, _TENANTS)).all():
+        scope = Scope(tenant, FAR)
         for place in db.execute(*rows.see(scope, limit=1)).all():
             return scope, key_of(place[1:])
     return None

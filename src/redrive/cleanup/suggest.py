@@ -15,12 +15,12 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.check import create_index, missing_indexes
 from redrive.cleanup.columns import NUMBERS, split_name, table_of
+from redrive.cleanup.indexes import missing_indexes
 from redrive.cleanup.options import build
 from redrive.cleanup.policy import UNITS, last_name
 from redrive.cleanup.references import Catalog
-from redrive.cleanup.schema import read_schema
+from redrive.cleanup.rows import Rows
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.units import DAY
 from redrive.errors import ConfigError, InvalidInput, NotFound
@@ -183,16 +183,14 @@ class _Draft:
 
     def _consequences(self, name: str) -> None:
         """Resolve the draft as a sweep would, and list its cascades and missing indexes."""
-        db = self._catalog.db
         try:
-            graph = read_schema(db, build(name, **self._options))
+            rows = Rows.of(self._catalog.db, build(name, **self._options))
         except (ConfigError, InvalidInput) as exc:
             self._comment(f"REVIEW: this policy cannot run yet: {exc.message}" + (f" ({exc.hint})" if exc.hint else ""))
             return
-        if cascades := dict.fromkeys(node.table for node in graph.nodes[1:]):
+        if cascades := dict.fromkeys(node.table for node in rows.graph.nodes[1:]):
             self._comment(f"ON DELETE CASCADE also deletes rows of: {', '.join(cascades)}.")
-        missing = missing_indexes(self._catalog, graph)
-        if indexes := dict.fromkeys(create_index(db, self._whole(table), columns) for table, columns, _ in missing):
+        if indexes := dict.fromkeys(missing.fix for missing in missing_indexes(self._catalog, rows)):
             self._comment("Create these indexes before the first sweep:")
             self._lines += [f"#   {line}" for index in indexes for line in f"{index};".splitlines()]
 

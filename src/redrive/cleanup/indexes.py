@@ -1,0 +1,198 @@
+"""Find the lookups of a batch for which no index is usable.
+
+An ordinary index that begins with a lookup's columns is sufficient. For any other index, the query planner decides.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from itertools import takewhile
+from typing import Final, NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.columns import condition, split_name, table_of
+from redrive.cleanup.hold_check import FAR, NOBODY, Problem
+from redrive.cleanup.holds import open_holds
+from redrive.cleanup.planner import EXPRESSION, Planner, Search
+from redrive.cleanup.policy import Holds, as_tuple
+from redrive.cleanup.references import Catalog
+from redrive.cleanup.rows import Asked, Rows
+from redrive.cleanup.scope import Scope
+from redrive.cleanup.target import in_the_way
+
+SMALL: Final = 10_000
+"""A table with fewer rows than this needs no index."""
+_UNKNOWN: Final = "batches may scan the table; the query plan is not available to this role"
+
+
+class MissingIndex(NamedTuple):
+    """An index that a sweep lacks."""
+
+    table: str
+    columns: tuple[str, ...]
+    """The columns that are looked up."""
+    partitions: list[str]
+    """The partitions that lack the index, or the table itself."""
+    fix: str
+    """The SQL statement that builds the index."""
+    effect: str | None
+    """The cost of a sweep without the index, unless that cost is a table scan in every batch."""
+
+
+def index_problems(catalog: Catalog, rows: Rows) -> Iterator[Problem]:
+    """Report missing indexes. One stops a sweep only if every batch would scan a large table."""
+    for missing in missing_indexes(catalog, rows):
+        what = f"{missing.table} has no index for lookups by {', '.join(missing.columns)}"
+        advice, stops = "create it", False
+        if _is_small(catalog.db, missing.partitions):
+            what += f", which is acceptable below {SMALL:,} rows"
+        elif missing.effect:
+            what += f", so {missing.effect}"
+        else:
+            what += ", so every batch scans the table"
+            if stops := not rows.policy.allow_scans:
+                advice = "set allow_scans = true to sweep anyway, or create it"
+        if catalog.is_partitioned(missing.table):
+            advice += " (to avoid blocking writes, first create it CONCURRENTLY on each partition)"
+        yield stops, what, f"{advice}: {missing.fix}"
+
+
+def missing_indexes(catalog: Catalog, rows: Rows) -> list[MissingIndex]:
+    """Return the indexes that a policy lacks, whatever the size of its tables."""
+    finder = _Finder(catalog, rows)
+    missing: dict[str, MissingIndex] = {}
+    for index in (*finder.for_selection(), *finder.for_lookups()):
+        missing.setdefault(index.fix, index)
+    return list(missing.values())
+
+
+class _Finder:
+    def __init__(self, catalog: Catalog, rows: Rows) -> None:
+        self._catalog = catalog
+        self._planner = Planner(catalog)
+        self._rows = rows
+        self._graph = rows.graph
+
+    def for_selection(self) -> Iterator[MissingIndex]:
+        """Yield the index that is missing to select a tenant's expired rows."""
+        graph, table, age, path = self._graph, self._graph.root.table, self._rows.policy.age, self._graph.tenant
+        tenant = () if path is None else path.links[0].columns if path.links else (path.column,)
+        needed = (*tenant, age)
+        ideal = tuple(dict.fromkeys((*needed, *graph.key)))
+        partitions = [part for part in self._planner.partitions(table) if not self._planner.has_index(part, needed)]
+        if not partitions:
+            return
+        # Like a batch, this statement reads the first due rows in order. It omits the lookups in other tables.
+        query, parameters = self._rows.border(Scope(NOBODY, FAR))
+        searches = self._searches(table, (query.offset(None), parameters))
+        if searches is None:
+            yield self._missing(table, needed, partitions, ideal, _UNKNOWN)
+            return
+        age_key = age if age in graph.types[table] else EXPRESSION
+        inexact = [part for part in partitions if not any(_is_exact(keys, tenant, age_key) for keys in searches[part])]
+        by_tenant = self._unindexed(table, tenant, graph.table(table)) if tenant else None
+        if by_tenant is None:
+            scanned = [part for part in inexact if not searches[part]]
+        else:
+            scanned = [part for part in inexact if part in by_tenant]
+        if scanned:
+            yield self._missing(table, needed, scanned, ideal)
+        elif inexact:
+            yield self._missing(table, needed, inexact, ideal, "batches may also read rows that have not expired")
+        elif by_tenant and path and not path.links:
+            yield self._missing(table, tenant, by_tenant, tenant, "listing the tenants scans the table for each one")
+
+    def for_lookups(self) -> Iterator[MissingIndex]:
+        """Yield the indexes that are missing to look up tenants, holds, children and references."""
+        for table, columns, source in self._lookups():
+            partitions = self._unindexed(table, columns, source)
+            if partitions is None:
+                yield self._missing(table, columns, self._planner.partitions(table), columns, _UNKNOWN)
+            elif partitions:
+                yield self._missing(table, columns, partitions, columns)
+
+    def _lookups(self) -> Iterator[tuple[str, tuple[str, ...], sa.FromClause]]:
+        """Yield each lookup's table and columns, and the rows of the table that it considers."""
+        graph = self._graph
+        if path := graph.tenant:
+            onward = [*(link.columns for link in path.links), (path.column,)][1:]
+            for link, columns in zip(path.links, onward, strict=True):
+                yield link.parent, columns, graph.table(link.parent)
+        protections = (protection for node in graph.nodes for protection in node.protections)
+        for holds, unit in dict.fromkeys((protection.holds, protection.unit) for protection in protections):
+            if isinstance(holds, Holds) and holds.object:
+                yield holds.table, as_tuple(holds.object), open_holds(graph, holds, unit)
+        links = [node.path[-1] for node in graph.nodes[1:]] + graph.nullified
+        links += [reference.link for node in graph.nodes for reference in node.references]
+        for link in dict.fromkeys(links):
+            matching = sa.select(graph.table(link.table, link.columns)).where(condition(link.where))
+            yield link.table, link.columns, matching.subquery()
+
+    def _unindexed(self, table: str, columns: Sequence[str], source: sa.FromClause) -> list[str] | None:
+        """Return the partitions in which no index finds rows by any of the columns, or None if that is unknown."""
+        planner = self._planner
+        partitions = [
+            part for part in planner.partitions(table) if not any(planner.has_index(part, [name]) for name in columns)
+        ]
+        if not partitions:
+            return []
+        # A subquery supplies a value that has the right type and, like the value in a join, is unknown to the planner.
+        other = self._graph.table(table).alias()
+        tests = (source.c[name] == sa.select(other.c[name]).limit(1).scalar_subquery() for name in columns)
+        searches = self._searches(table, (sa.select(1).select_from(source).where(*tests), {}))
+        if searches is None:
+            return None
+        return [part for part in partitions if all(set(columns).isdisjoint(keys) for keys in searches[part])]
+
+    def _searches(self, table: str, query: Asked) -> dict[str, list[Search]] | None:
+        try:
+            return self._planner.searches(table, query)
+        except sa.exc.DBAPIError as exc:
+            if in_the_way(exc):
+                raise
+            return None  # for example, ON DELETE SET NULL also updates tables that the role may not read
+
+    def _missing(
+        self, table: str, columns: Sequence[str], partitions: list[str], ideal: Sequence[str], effect: str | None = None
+    ) -> MissingIndex:
+        db, partitioned = self._catalog.db, self._catalog.is_partitioned(table)
+        if not partitioned and (invalid := self._planner.invalid_index(table, columns)):
+            schema, quote = split_name(table)[0], db.dialect.identifier_preparer.quote
+            fix = f"REINDEX INDEX CONCURRENTLY {'.'.join(map(quote, filter(None, (schema, invalid))))}"
+        else:
+            fix = create_index(db, table, ideal, concurrently=not partitioned)
+        return MissingIndex(table, tuple(columns), partitions, fix, effect)
+
+
+def _is_exact(search: Search, tenant: Sequence[str], age: str) -> bool:
+    """Return whether a search is limited to one tenant, and then by age."""
+    leading = set(takewhile(age.__ne__, search))
+    return age in search and (not tenant or not leading.isdisjoint(tenant))
+
+
+def _is_small(db: Connection, tables: Sequence[str]) -> bool:
+    """Return whether the tables together have fewer than :data:`SMALL` rows. Statistics could be out of date."""
+    total = 0
+    try:
+        with db.begin_nested():
+            for table in tables:
+                first = sa.select(1).select_from(table_of(table, {})).limit(SMALL - total).subquery()
+                total += db.execute(sa.select(sa.func.count()).select_from(first)).scalar_one()
+    except sa.exc.DBAPIError as exc:
+        if in_the_way(exc):
+            raise
+        return False
+    return total < SMALL
+
+
+def create_index(db: Connection, table: str, columns: Sequence[str], *, concurrently: bool = False) -> str:
+    """Return a CREATE INDEX statement. ``columns`` may include SQL expressions."""
+    schema, name = split_name(table)
+    keys = [sa.Column(key) if key.isidentifier() else sa.text(f"({key})".replace(":", r"\:")) for key in columns]
+    label = re.sub(r"\W+", "_", "_".join((name, *columns))).strip("_")[:63]
+    index = sa.Index(label, *keys, postgresql_concurrently=concurrently)
+    sa.Table(name, sa.MetaData(), *(key for key in keys if isinstance(key, sa.Column)), index, schema=schema)
+    return str(sa.schema.CreateIndex(index).compile(db))
