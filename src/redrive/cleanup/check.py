@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 import sqlalchemy as sa
-from sqlalchemy import Connection, and_
-from sqlalchemy.sql.elements import quoted_name
+from sqlalchemy import ColumnElement, Connection, and_
 from sqlalchemy.types import NullType
 
 from redrive._compat import lazy_names
@@ -19,8 +18,10 @@ from redrive.cleanup.graph import Graph, Reference
 from redrive.cleanup.hold_check import Problem, try_hold
 from redrive.cleanup.impact import short_period
 from redrive.cleanup.indexes import index_problems
+from redrive.cleanup.obstacles import obstacles
 from redrive.cleanup.policy import UNITS, RetentionPolicy
 from redrive.cleanup.references import Catalog
+from redrive.cleanup.row_security import check_row_security
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import check_installed, hold_version, statement
 from redrive.domain.units import DAY
@@ -58,6 +59,7 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     if denied := privileges.missing(db, privileges.to_resolve(policy)):
         yield from denied
         return
+    _check_visibility(db, privileges.to_resolve(policy))
     rows = Rows.of(db, policy)
     catalog = Catalog(db)
     yield from _key(catalog, rows.graph)
@@ -65,12 +67,21 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     if denied := privileges.missing(db, privileges.to_sweep(rows.graph)):
         yield from denied
         return
+    _check_visibility(db, privileges.to_count(rows.graph))
     yield from index_problems(catalog, rows)
     for guard in rows.graph.guards:
         hold_version(db, guard, "")
     for check in (_longer_periods, _columns, _ages, _releases, hidden_health, _lock_timeout):
         yield from check(db, policy)
-    yield from try_hold(db, rows, policy)
+    hold_problems = try_hold(db, rows, policy)
+    yield from hold_problems
+    if not any(stops for stops, _, _ in hold_problems):  # otherwise the same statements would fail again
+        yield from obstacles(catalog, rows)
+
+
+def _check_visibility(db: Connection, needs: Iterable[privileges.Need]) -> None:
+    for table in dict.fromkeys(need.table for need in needs):
+        check_row_security(db, table)
 
 
 def _key(catalog: Catalog, graph: Graph) -> Iterator[Problem]:
@@ -85,6 +96,13 @@ def _key(catalog: Catalog, graph: Graph) -> Iterator[Problem]:
     if not graph.unique:
         hint = "set key to the columns of a unique index; on a partitioned table, it includes the partition columns"
         yield True, f"{swept}.{', '.join(graph.key)} is not unique", hint
+    policy = graph.policy
+    for name in sorted(set(graph.key) - catalog.required(swept) - {policy.tenant, policy.age}):
+        column = graph.table(swept).c[name]
+        # SQLite allows NULL in a primary key, but applications do not store it there.
+        if name not in catalog.primary_key(swept) or db.scalar(sa.select(sa.exists().where(column.is_(None)))):
+            hint = f"set key to a unique key whose columns are NOT NULL, or make {name} NOT NULL"
+            yield True, f"{swept}.{name} is in the key but can be NULL, and such rows could not be removed", hint
 
 
 def _references(graph: Graph) -> Iterator[Problem]:
@@ -127,19 +145,13 @@ def _longer_periods(db: Connection, policy: RetentionPolicy) -> Iterator[Problem
 
 
 def _columns(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
-    age = types_of(db, policy.table)[policy.age]
+    age = types_of(db, policy.table).get(policy.age)  # None for an expression
     if db.dialect.name == "postgresql" and isinstance(age, sa.DateTime) and not age.timezone:
         yield False, f"{policy.table}.{policy.age} has no time zone: it is read as UTC", None
     schema, table = split_name(policy.table)
     for column in sa.inspect(db).get_columns(table, schema):
         if column["name"] in (policy.tenant, policy.age) and column["nullable"]:
             yield False, f"rows without {policy.table}.{column['name']} never expire", None
-        if column["name"] in [name for name, value in policy.anonymise if value is None] and not column["nullable"]:
-            yield (
-                True,
-                f"{policy.table}.{column['name']} cannot be NULL",
-                f'use anonymise = {{ {column["name"]} = "deleted" }}',
-            )
 
 
 def _releases(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
@@ -159,11 +171,11 @@ def _releases(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
 
 def _ages(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     """Report times in the wrong format or unit, with which no row or every row would expire."""
-    schema, table = split_name(policy.table)
-    rows = sa.table(quoted_name(table, True), sa.column(policy.key_columns[-1]), sa.column(policy.age), schema=schema)
-    key, age = rows.c[policy.key_columns[-1]], rows.c[policy.age]
+    rows = table_of(policy.table, dict.fromkeys(types_of(db, policy.table), NullType()))
+    key = rows.c[policy.key_columns[-1]]
+    age: ColumnElement[Any] = rows.c.get(policy.age, sa.literal_column(f"({policy.age}\n)"))
     has_time = age > 0 if policy.unit else age.is_not(None)
-    newest = sa.select(age.label("age")).where(has_time).order_by(key.desc()).limit(SAMPLE).subquery()
+    newest = sa.select(age.label("age")).select_from(rows).where(has_time).order_by(key.desc()).limit(SAMPLE).subquery()
     name, unit = f"{policy.table}.{policy.age}", policy.unit
     if db.dialect.name == "sqlite":  # SQLite columns accept any value
         kind = sa.func.typeof(newest.c.age)

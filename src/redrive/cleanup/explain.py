@@ -24,7 +24,9 @@ def _explained(element: _Explained, compiler: Any, **options: Any) -> str:
     words = "EXPLAIN QUERY PLAN" if compiler.dialect.name == "sqlite" else "EXPLAIN"
     if element.as_json:
         words += " (FORMAT JSON)"
-    return f"{words} {compiler.process(element.statement, **options)}"
+    text = compiler.process(element.statement, **options)
+    compiler.isupdate = compiler.isdelete = False  # the result is a plan, whatever the statement
+    return f"{words} {text}"
 
 
 def explain(db: Connection, statement: sa.Executable, parameters: dict[str, Any]) -> list[str]:

@@ -45,8 +45,6 @@ def try_hold(db: Connection, rows: Rows, policy: RetentionPolicy) -> list[Proble
         if in_the_way(exc):
             raise  # another transaction's lock is not the policy's fault
         hint = "check the role's privileges, the where options, and the types of the compared columns"
-        if "row-level security" in str(exc.orig):
-            hint = "sweep as the tables' owner or as a role with BYPASSRLS, so that every hold is visible"
         return [(True, f"the rows of {policy.table} cannot be queried: {_first_line(exc)}", hint)]
     for holds, one in sources.items():
         if found is not None and holds.where is None:  # a row that satisfies arbitrary SQL cannot be generated

@@ -57,7 +57,8 @@ class _Draft:
         self._catalog = catalog
         self._table = table
         self._columns = catalog.columns(table)
-        self._key = next(iter(catalog.unique_keys(table)), ())
+        required = catalog.required(table) | set(catalog.primary_key(table))
+        self._key = next((key for key in catalog.unique_keys(table) if required.issuperset(key)), ())
         self._hold_tables = [one for one in tables if one != table and _named([split_name(one)[1]], _HOLD)]
         self._options: dict[str, Any] = {}
         self._lines: list[str] = []
@@ -73,7 +74,9 @@ class _Draft:
         if self._key:
             self._set("key", _one_or_list(self._key))
         else:
-            self._comment("REVIEW: the table has no unique key. Add a unique index, and set key to its columns.")
+            self._comment(
+                "REVIEW: the table has no unique key on NOT NULL columns. Add one, and set key to its columns."
+            )
         self._tenant()
         self._age()
         self._holds()

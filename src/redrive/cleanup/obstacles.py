@@ -1,0 +1,184 @@
+"""Find the schema properties that would make the database reject a sweep's deletions or updates."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+import sqlalchemy as sa
+from sqlalchemy import ColumnElement, Connection, and_
+
+from redrive.cleanup.columns import TEXT, condition, is_typed, quoted, split_name
+from redrive.cleanup.explain import explain
+from redrive.cleanup.graph import Graph, Link
+from redrive.cleanup.hold_check import FAR, NOBODY, Problem
+from redrive.cleanup.references import Catalog
+from redrive.cleanup.rows import Rows
+from redrive.cleanup.scope import Scope
+from redrive.cleanup.tables import dialect_of, statement
+from redrive.cleanup.target import in_the_way
+from redrive.cleanup.times import is_flag
+
+SAMPLE: Final = 1000
+"""The number of rows on which a CHECK constraint is evaluated."""
+
+
+class _Update(NamedTuple):
+    """A change that a sweep makes to rows that stay."""
+
+    table: str
+    values: Mapping[str, ColumnElement[Any] | None]
+    """The new value of each column. None is NULL."""
+    rows: ColumnElement[bool]
+    """The condition for rows that may be changed."""
+    cause: str
+    fix: str
+
+
+def obstacles(catalog: Catalog, rows: Rows) -> list[Problem]:
+    """Report the publications, rules, triggers and constraints that obstruct a sweep, in any table that it changes."""
+    graph, policy = rows.graph, rows.policy
+    changes = [(graph.root.table, "DELETE" if policy.deletes else "UPDATE")]
+    changes += [(node.table, "DELETE") for node in graph.nodes[1:]]
+    changes += [(link.table, "UPDATE") for link in graph.nullified]
+    problems = [problem for change in dict.fromkeys(changes) for problem in _interceptions(catalog, *change)]
+    updates = [*_own_update(graph), *(_reset(catalog, link) for link in graph.nullified)]
+    problems += [problem for update in updates for problem in _violations(catalog, graph, update)]
+    problems += _duplicates(catalog, graph)
+    if not any(stops for stops, _, _ in problems):
+        problems += _rejected_statements(catalog.db, rows)
+    return list(dict.fromkeys(problems))
+
+
+def _interceptions(catalog: Catalog, table: str, event: str) -> Iterator[Problem]:
+    """Report the publications, rules and triggers that prevent a DELETE or UPDATE."""
+    db, verb = catalog.db, event.lower()
+    parameters = {"name": quoted(table) if catalog.is_postgres else table, "event": event}
+    for trigger in db.scalars(statement("rejecting_triggers", dialect_of(db)), parameters).all():
+        yield False, f"trigger {trigger} can refuse to {verb} rows of {table}", "exclude those rows with where"
+    if not catalog.is_postgres:
+        return
+    for rule, always in db.execute(statement("replacing_rules"), parameters).all():
+        hint = "drop or disable the rule, or use a policy that does not change this table"
+        yield always, f"rule {rule} replaces {event} on {'' if always else 'some rows of '}{table}", hint
+    for part in catalog.parts(table):
+        published = statement("publication_without_identity"), parameters | {"name": quoted(part)}
+        if not catalog.is_partitioned(part) and (publication := db.scalar(*published)):
+            what = f"cannot {verb} rows of {part}: it is in publication {publication} but has no replica identity"
+            yield True, what, f"add a primary key, or run: ALTER TABLE {quoted(part)} REPLICA IDENTITY FULL"
+
+
+def _own_update(graph: Graph) -> Iterator[_Update]:
+    """Yield the update of the swept table, if the policy anonymises or soft-deletes."""
+    policy, table = graph.policy, graph.table(graph.root.table)
+
+    def constant(name: str, value: object) -> ColumnElement[Any]:
+        column = table.c[name]
+        return sa.cast(sa.literal(str(value), TEXT), column.type) if is_typed(column) else sa.literal(value)
+
+    if policy.anonymise:
+        values = {name: None if value is None else constant(name, value) for name, value in policy.anonymise}
+        fix = f'choose other values, as in anonymise = {{ {next(iter(values))} = "deleted" }}'
+        yield _Update(graph.root.table, values, condition(policy.where), "anonymise", fix)
+    elif (name := policy.soft_delete) and is_flag(name, graph.types[graph.root.table][name]):
+        fix = "change the constraint, or exclude the rows with where"
+        yield _Update(graph.root.table, {name: constant(name, 1)}, condition(policy.where), "soft_delete", fix)
+
+
+def _reset(catalog: Catalog, link: Link) -> _Update:
+    """Describe the update that an ON DELETE SET NULL or SET DEFAULT key makes."""
+    db, (schema, table) = catalog.db, split_name(link.table)
+    actions = {key.action for key in catalog.to(link.parent) if (key.table, key.columns) == (link.table, link.columns)}
+    action = "SET DEFAULT" if "SET DEFAULT" in actions else "SET NULL"
+    defaults = {column["name"]: column["default"] for column in sa.inspect(db).get_columns(table, schema)}
+    values = {
+        name: sa.literal_column(f"({defaults[name]})") if action == "SET DEFAULT" and defaults[name] else None
+        for name in _reset_columns(catalog, link)
+    }
+    referring = and_(*(sa.column(name).is_not(None) for name in link.columns))
+    fix = f"change the constraint, or add {link.table} to the children of {link.parent} to delete its rows"
+    return _Update(link.table, values, referring, f"ON DELETE {action} from {link.parent}", fix)
+
+
+def _reset_columns(catalog: Catalog, link: Link) -> list[str]:
+    """Return the columns that a foreign key resets. Since PostgreSQL 15, it may list a subset of its columns."""
+    parameters = {"name": quoted(link.table), "columns": list(link.columns)}
+    definitions = catalog.db.scalars(statement("foreign_key_definitions"), parameters) if catalog.is_postgres else ()
+    subset = re.search(r"ON DELETE SET \w+ \((.*?)\)", "\n".join(definitions))
+    return subset[1].replace('"', "").split(", ") if subset else list(link.columns)
+
+
+def _violations(catalog: Catalog, graph: Graph, update: _Update) -> Iterator[Problem]:
+    """Report the NOT NULL and CHECK constraints that an update violates."""
+    for name in sorted(catalog.required(update.table) & set(update.values)):
+        if update.values[name] is None:
+            yield True, f"{update.table}.{name} cannot be NULL, but {update.cause} clears it", update.fix
+    schema, table = split_name(update.table)
+    for check in sa.inspect(catalog.db).get_check_constraints(table, schema):
+        mentioned = set(re.findall(r"\w+", check["sqltext"].lower()))
+        columns = [name for name in catalog.columns(update.table) if name.lower() in mentioned]
+        if set(columns).isdisjoint(update.values):
+            continue
+        sampled, violating = _evaluate(catalog.db, graph, update, columns, check["sqltext"])
+        if violating:
+            rows = "" if violating == sampled else "some rows of "
+            what = f"{update.cause} violates CHECK ({check['sqltext']}) on {rows}{update.table}"
+            yield violating == sampled, what, update.fix
+
+
+def _evaluate(db: Connection, graph: Graph, update: _Update, columns: list[str], check: str) -> tuple[int, int]:
+    """Apply an update to a copy of some rows. Return their number, and how many of them then violate ``check``."""
+    table = graph.table(update.table)
+    values = {name: update.values.get(name, table.c[name]) for name in columns}
+    for name, value in values.items():
+        if value is None:
+            values[name] = sa.cast(sa.null(), table.c[name].type) if is_typed(table.c[name]) else sa.null()
+    changed = sa.select(*(value.label(name) for name, value in values.items() if value is not None))
+    if not set(columns) <= set(update.values):  # otherwise the result is the same for every row, even a future one
+        changed = changed.where(update.rows).limit(SAMPLE)
+    counts = sa.select(sa.func.count(), sa.func.count().filter(sa.not_(condition(check))))
+    try:
+        with db.begin_nested():
+            sampled, violating = db.execute(counts.select_from(changed.subquery(table.name))).one()
+    except sa.exc.DBAPIError as exc:
+        if in_the_way(exc):
+            raise
+        return 0, 0  # the role need not be able to read a table that only a foreign key changes
+    return sampled, violating
+
+
+def _duplicates(catalog: Catalog, graph: Graph) -> Iterator[Problem]:
+    """Report unique keys that cannot contain the same replacement value in many anonymised rows."""
+    table, values = graph.root.table, dict(graph.policy.anonymise)
+    for key in catalog.unique_keys(table) if values else ():
+        replaced = [name for name in key if name in values]
+        distinct = set(graph.key) <= set(key) - set(replaced)
+        if replaced and not distinct and all(values[name] is not None for name in replaced):
+            what = f"anonymise writes the same value to {table}.{', '.join(key)}, which is unique"
+            hint = "set the column to NULL instead, or exclude the replacement value with a partial unique index"
+            yield set(key) <= {*replaced, graph.policy.tenant}, what, hint
+
+
+def _rejected_statements(db: Connection, rows: Rows) -> Iterator[Problem]:
+    """Plan the statements of a batch, so that the database reports any other reason to reject them."""
+    if rows.policy.function is not None:
+        return
+    scope = Scope(NOBODY, FAR)
+    if rows.graph.single_statement:
+        removal = rows.remove_next(scope, limit=1, inner=b"", outer=b"")
+    else:
+        removal = rows.remove(scope, keys=[])
+    queries = [(deletion, rows.parameters(scope, [])) for deletion in rows.child_deletions]
+    tables = [node.table for node in (*rows.graph.deletion_order, rows.graph.root)]
+    for table, query in zip(tables, [*queries, removal], strict=True):
+        try:
+            with db.begin_nested():
+                explain(db, *query)
+        except sa.exc.DBAPIError as exc:
+            if in_the_way(exc):
+                raise
+            reason = str(exc.orig).partition("\n")[0]
+            hint = f"check the rules, triggers, foreign keys and column types of {table}"
+            yield True, f"the database rejects changes to {table}: {reason}", hint
+            return
