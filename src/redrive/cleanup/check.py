@@ -15,11 +15,13 @@ from redrive._compat import lazy_names
 from redrive.cleanup import privileges
 from redrive.cleanup.columns import moment, quoted, split_name, table_of, types_of
 from redrive.cleanup.graph import Graph, Reference
+from redrive.cleanup.hold_advice import hold_advice
 from redrive.cleanup.hold_check import Problem, try_hold
 from redrive.cleanup.impact import short_period
 from redrive.cleanup.indexes import index_problems
 from redrive.cleanup.obstacles import obstacles
 from redrive.cleanup.policy import UNITS, RetentionPolicy
+from redrive.cleanup.polymorphic import polymorphic_problems
 from redrive.cleanup.references import Catalog
 from redrive.cleanup.row_security import check_row_security
 from redrive.cleanup.rows import Rows
@@ -76,6 +78,8 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     hold_problems = try_hold(db, rows, policy)
     yield from hold_problems
     if not any(stops for stops, _, _ in hold_problems):  # otherwise the same statements would fail again
+        yield from hold_advice(catalog, rows.graph)
+        yield from polymorphic_problems(catalog, rows.graph)
         yield from obstacles(catalog, rows)
 
 

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections import Counter
+from dataclasses import dataclass, replace
 
-from sqlalchemy import Connection
+import sqlalchemy as sa
+from sqlalchemy import Connection, or_
 
+from redrive.cleanup.conditions import Test
+from redrive.cleanup.custom_partitions import CHUNK
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Rows
+from redrive.cleanup.scope import Scope
 from redrive.cleanup.survey import HoldCount, survey
 from redrive.domain.units import DAY
 from redrive.ledger.records import Record
@@ -77,13 +82,29 @@ def measure(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
         cutoff_at=cutoff_at,
         tenant_periods=policy.periods is not None,
         tables=tables,
-        holds=tuple(found.holds),
+        holds=_with_coverage(db, rows, found.holds),
         held=found.counts.held,
         blocked_by=dict(found.counts.blocked_by),
         max_share=policy.max_share,
         over_limit=f"the sweep would {action} {over}, but max_share is {limit * 100:g}%" if over else None,
         warning=short_period(policy),
     )
+
+
+def _with_coverage(db: Connection, rows: Rows, sources: list[HoldCount]) -> tuple[HoldCount, ...]:
+    """Add the number of rows that each source protects, including those that have not expired."""
+    in_force = {(source.table, source.source) for source in sources if source.open}
+    tests: dict[tuple[str, str], list[Test]] = {}
+    for node, protection, test in rows.conditions.by_source:
+        if (source := (node.table, str(protection.holds))) in in_force:
+            tests.setdefault(source, []).append(test)
+    counts = sa.select(*(sa.func.count().filter(or_(*any_of)) for any_of in tests.values()))
+    counts = counts.select_from(rows.conditions.table).where(rows.conditions.owned_by(rows.conditions.tenant))
+    covered, last = Counter[tuple[str, str]](), None
+    while tests and (tenants := db.execute(*rows.tenants(last, 0, CHUNK)).all()):
+        for last, *_ in tenants:
+            covered.update(dict(zip(tests, db.execute(counts, rows.parameters(Scope(last, 0))).one(), strict=True)))
+    return tuple(replace(source, covered=covered[source.table, source.source]) for source in sources)
 
 
 def short_period(policy: RetentionPolicy) -> str | None:

@@ -9,16 +9,19 @@ import difflib
 import json
 import re
 import textwrap
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.columns import NUMBERS, split_name, table_of
+from redrive.cleanup.hold_advice import ancestors, declared_sources, undeclared_columns
 from redrive.cleanup.indexes import missing_indexes
+from redrive.cleanup.naming import HOLD, named, snake
 from redrive.cleanup.options import build
-from redrive.cleanup.policy import UNITS, last_name
+from redrive.cleanup.policy import UNITS, RetentionPolicy, last_name
+from redrive.cleanup.polymorphic import polymorphic_references
 from redrive.cleanup.references import Catalog
 from redrive.cleanup.rows import Rows
 from redrive.domain.handlers import OWN_RETENTION
@@ -32,34 +35,38 @@ _TENANT: Final = tuple(
 _EXPIRY: Final = r"expir(e|es|y|ation)(_?(at|on|date|time))?|(valid|retain|keep)_until"
 _AGE: Final = (_EXPIRY, r"(date_)?(creat|insert).*", r"(?!.*(updat|modif|edit|delet|birth)).*", r".*")
 _TIME: Final = r"(.*_)?(at|on|date|time|timestamp|ts|unix|created|updated|expires)|(create|update|delete|expire)[ds]?at"
-_HOLD: Final = r"(.*_)?(legal|on)?(holds?|held|litigations?)(_.*)?"
 _RELEASED: Final = r"(is_)?(released|lifted)(_at|_on)?"
 _DEPTH: Final = 4
 """The number of foreign keys that are followed to find a tenant or nested children."""
 _SAMPLE: Final = 1000
 
 
-def suggest(db: Connection, table: str, database: str | None = None) -> str:
-    """Return a policy for a table as TOML. ``database`` is the URL or ``env:NAME`` by which ``db`` was opened."""
+def suggest(db: Connection, table: str, database: str | None = None, policies: Sequence[RetentionPolicy] = ()) -> str:
+    """Return a policy for a table as TOML.
+
+    ``database`` is the URL or ``env:NAME`` by which ``db`` was opened, and ``policies`` are the existing policies.
+    """
     schema, name = split_name(table)
     tables = [f"{schema}.{one}" if schema else one for one in sa.inspect(db).get_table_names(schema)]
     if table not in tables:
         near = difflib.get_close_matches(table, tables, 1)
         hint = f"did you mean {near[0]}?" if near else "use SCHEMA.TABLE, or --database if it is in another database"
         raise NotFound(f"there is no table {table}", param="table", hint=hint)
-    draft = _Draft(Catalog(db), table, [one for one in tables if not last_name(one).startswith("redrive_")])
-    policy = re.sub(r"[^a-z0-9]+", "_", _snake(name)).strip("_")
+    draft = _Draft(Catalog(db), table, [one for one in tables if not last_name(one).startswith("redrive_")], policies)
+    policy = re.sub(r"[^a-z0-9]+", "_", snake(name)).strip("_")
     return draft.write(f"{policy}_rows" if policy == OWN_RETENTION else policy or "rows", database)
 
 
 class _Draft:
-    def __init__(self, catalog: Catalog, table: str, tables: list[str]) -> None:
+    def __init__(self, catalog: Catalog, table: str, tables: list[str], policies: Sequence[RetentionPolicy]) -> None:
         self._catalog = catalog
         self._table = table
+        self._other_tables = [other for other in tables if other != table and not catalog.partition_of(other)]
+        self._policies = policies
         self._columns = catalog.columns(table)
         required = catalog.required(table) | set(catalog.primary_key(table))
         self._key = next((key for key in catalog.unique_keys(table) if required.issuperset(key)), ())
-        self._hold_tables = [one for one in tables if one != table and _named([split_name(one)[1]], _HOLD)]
+        self._hold_tables = [one for one in tables if one != table and named([split_name(one)[1]], HOLD)]
         self._options: dict[str, Any] = {}
         self._lines: list[str] = []
 
@@ -81,8 +88,11 @@ class _Draft:
         self._age()
         self._holds()
         self._set("max_share", "20%", "A sweep that would delete more of any table waits for confirmation.")
-        if children := list(self._children(self._table)):
-            self._comment("A row stays while one of these tables refers to it. Uncomment a line to delete those too.")
+        if children := [*self._children(self._table), *self._polymorphic_children()]:
+            self._comment(
+                "These tables refer to this one. Uncomment a line to delete its rows too. Until then, a foreign key "
+                "keeps the row that it refers to, and a polymorphic reference (with where) is left dangling."
+            )
             self._lines += ["children = [", *(f"  # {_toml(child)}," for child in children), "]"]
         self._consequences(name)
         return "\n".join([*self._lines, ""])
@@ -92,7 +102,7 @@ class _Draft:
         paths: list[tuple[str, tuple[str, ...]]] = [(self._table, ())]
         for table, via in paths:
             required = self._catalog.required(table) | set(self._catalog.primary_key(table))
-            if found := _named(sorted(required), *_TENANT):
+            if found := named(sorted(required), *_TENANT):
                 tenant = {"via": _one_or_list(via), "column": found[0]} if via else found[0]
                 self._set("tenant", tenant, f"Each tenant is swept and reported separately.{_others(found)}")
                 return
@@ -103,11 +113,11 @@ class _Draft:
 
     def _age(self) -> None:
         units = dict(self._time_columns())
-        found = _named([name for name in units if not _named([name], _HOLD)], *_AGE)
+        found = named([name for name in units if not named([name], HOLD)], *_AGE)
         if not found:
             self._comment('REVIEW: no time column was found. Set age and keep, and unit = "s" if the time is a number.')
             return
-        if _named(found[:1], _EXPIRY):
+        if named(found[:1], _EXPIRY):
             self._set("expires", found[0], f"A row is deleted once this time has passed.{_others(found)}")
         else:
             self._set("age", found[0], f"The retention period starts at this time.{_others(found)}")
@@ -122,7 +132,7 @@ class _Draft:
             typed = isinstance(kind, sa.DateTime | sa.Date)
             if typed and postgres:
                 yield name, None
-            elif typed or (_named([name], _TIME) and (isinstance(kind, NUMBERS) or not postgres)):
+            elif typed or (named([name], _TIME) and (isinstance(kind, NUMBERS) or not postgres)):
                 column = table_of(self._table, {name: sa.types.NullType()}).c[name]
                 sample = sa.select(column).where(column.is_not(None)).limit(_SAMPLE).subquery()
                 value = self._catalog.db.scalar(sa.select(sa.func.max(sample.c[0])))
@@ -132,42 +142,59 @@ class _Draft:
                     yield name, None
 
     def _holds(self) -> None:
-        sources: list[dict[str, Any]] = []
-        for name in _named(self._columns, _HOLD):
-            is_flag = isinstance(self._columns[name], (sa.Boolean, *NUMBERS)) and not _named([name], _TIME, ".*_id")
-            direct = is_flag or _named([name], ".*until")
-            sources.append({"column": name} if direct else {"where": f"{self._quote(name)} IS NOT NULL"})
+        sources = [self._hold_column(name) for name in named(self._columns, HOLD)]
         tables = {table: self._hold_table(table) for table in self._hold_tables}
         sources += filter(None, tables.values())
         value = _one_or_list(sources) if sources else False
-        if unclear := [table for table, source in tables.items() if source is None]:
+        unclear = [table for table, source in tables.items() if source is None]
+        for owner in ancestors(self._catalog, [self._table])[1:]:
+            declared = declared_sources(self._policies)
+            if inherited := [str(holds) for table, holds in declared if self._catalog.overlap(table, owner)]:
+                self._comment(f"Rows inherit the holds on {owner}: {', '.join(dict.fromkeys(inherited))}.")
+            elif columns := undeclared_columns(self._catalog, owner, self._policies):
+                self._comment(f"Holds on {owner} protect these rows only if a policy for {owner} declares them.")
+                unclear += [f"{owner}.{name}" for name in columns]
+        if unclear:
             self._comment(f"REVIEW: check whether {', '.join(unclear)} can hold these rows, then complete this option.")
             self._lines.append(f"# holds = {_toml(value)}")
             self._options["holds"] = value
         elif sources:
             self._set("holds", value, "Recognised by name. Add any other source of legal holds.")
         else:
-            self._set("holds", False, 'No legal holds were recognised. For a flag, use { column = "legal_hold" }.')
+            self._set(
+                "holds",
+                False,
+                'No legal holds were recognised on this table. For a flag, use { column = "legal_hold" }.',
+            )
+
+    def _hold_column(self, name: str) -> dict[str, Any]:
+        """Describe a hold on the row. A time is read as the start of the hold, unless it is named like an end."""
+        kind = self._columns[name]
+        if isinstance(kind, sa.Boolean) or named([name], ".*until"):
+            return {"column": name}
+        if isinstance(kind, NUMBERS) and not named([name], _TIME, ".*_id"):  # a flag, or a numeric time
+            return {"where": f"coalesce({self._quote(name)}, 0) <> 0"}
+        return {"where": f"{self._quote(name)} IS NOT NULL"}
 
     def _hold_table(self, table: str) -> dict[str, Any] | None:
         """Describe a hold table, or return None if its link to the swept table is unclear."""
         columns, source = self._catalog.columns(table), dict[str, Any](table=table)
         keys = [key for key in self._catalog.to(self._table) if self._catalog.overlap(key.table, table)]
-        stem = re.escape(_snake(split_name(self._table)[1]).removesuffix("s"))
+        stem = re.escape(snake(split_name(self._table)[1]).removesuffix("s"))
         if len(keys) == 1:
             source["object"] = _one_or_list(keys[0].columns)
             if keys[0].referred != self._key:
                 source["names"] = _one_or_list(keys[0].referred)
-        elif not keys and (named := _named(columns, rf"{stem}s?(_?id)?")):
-            source["object"] = named[0]
+        elif not keys and (linked := named(columns, rf"{stem}s?(_?id)?")):
+            source["object"] = linked[0]
         else:
             return None
         tenant = self._options["tenant"]
         if (column := tenant["column"] if isinstance(tenant, dict) else tenant) in columns:
             source["tenant"] = column
-        if released := _named(columns, _RELEASED):
+        if released := named(columns, _RELEASED):
             source["released"] = released[0]
-        elif active := _named(columns, "(is_)?active"):
+        elif active := named(columns, "(is_)?active"):
             source["active"] = active[0]
         return source
 
@@ -183,6 +210,14 @@ class _Draft:
             nested = list(self._children(*path, table))
             if nested or key.action != "CASCADE":
                 yield {"table": table, "column": _one_or_list(key.columns)} | ({"children": nested} if nested else {})
+
+    def _polymorphic_children(self) -> Iterator[dict[str, Any]]:
+        """Yield a ``children`` entry for each polymorphic reference whose rows name the swept table."""
+        for table in self._other_tables if len(self._key) == 1 else ():
+            references = () if table in self._hold_tables else polymorphic_references(self._catalog, table, self._table)
+            for column, kind in references:
+                if not named([column], *_TENANT):
+                    yield {"table": table, "column": column, "where": f"{self._quote(kind.name)} = '{kind.value}'"}
 
     def _consequences(self, name: str) -> None:
         """Resolve the draft as a sweep would, and list its cascades and missing indexes."""
@@ -211,15 +246,6 @@ class _Draft:
 
     def _comment(self, text: str) -> None:
         self._lines += [f"# {line}" for line in textwrap.wrap(text, 100)]
-
-
-def _named(names: Iterable[str], *patterns: str) -> list[str]:
-    """Return the names that match a pattern, in the order of the patterns."""
-    return list(dict.fromkeys(name for pattern in patterns for name in names if re.fullmatch(pattern, _snake(name))))
-
-
-def _snake(name: str) -> str:
-    return re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", name).lower()
 
 
 def _others(candidates: list[str]) -> str:

@@ -24,7 +24,7 @@ def print_impact(out: Output, impact: Impact) -> None:
     if impact.upper_bound:
         out.line("these counts include any rows that the divide function leaves out")
     for one in impact.holds:
-        protected = plural(one.protected, "expired row")
+        protected = f"{plural(one.covered, 'row')} ({one.protected:,} expired)" if one.covered else "NO ROWS"
         out.line(f"holds on {one.table} from {one.source}: {one.open:,} open, protecting {protected}")
     if not impact.holds:
         out.line("no legal holds are configured")

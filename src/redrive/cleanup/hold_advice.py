@@ -1,0 +1,87 @@
+"""Find legal holds that a policy would overlook: undeclared sources, and time columns that are read as expired."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+
+import sqlalchemy as sa
+
+from redrive.cleanup.columns import split_name
+from redrive.cleanup.graph import Graph
+from redrive.cleanup.hold_check import Problem
+from redrive.cleanup.holds import flagged
+from redrive.cleanup.naming import HOLD, HOLD_END, named
+from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold
+from redrive.cleanup.references import Catalog
+from redrive.cleanup.times import has_passed
+
+
+def hold_advice(catalog: Catalog, graph: Graph) -> list[Problem]:
+    """Report hold columns that hold nothing, and apparent hold sources that no policy declares."""
+    return list(dict.fromkeys([*_past_times(catalog, graph), *_undeclared(catalog, graph)]))
+
+
+def ancestors(catalog: Catalog, tables: Iterable[str]) -> list[str]:
+    """Return the tables, followed by those that they refer to directly or indirectly."""
+    reached = list(dict.fromkeys(map(catalog.known_as, tables)))
+    for table in reached:
+        reached += dict.fromkeys(key.to for key in catalog.of(table) if key.to not in reached)
+    return reached
+
+
+def declared_sources(owners: Iterable[RetentionPolicy | Child]) -> Iterator[tuple[str, Holds | RowHold]]:
+    """Yield each hold source of some policies and their children, with the table that it protects."""
+    for owner in owners:
+        yield from ((owner.table, holds) for holds in (owner.holds if isinstance(owner, Child) else owner.all_holds))
+        yield from declared_sources(owner.children)
+
+
+def undeclared_columns(catalog: Catalog, table: str, policies: Iterable[RetentionPolicy]) -> list[str]:
+    """Return the columns of a table that are named like a hold, unless a policy declares a hold on that table's rows."""
+    for protected, holds in declared_sources(policies):
+        if catalog.overlap(holds.table if isinstance(holds, Holds) else protected, table):
+            return []
+    references = {name for key in catalog.of(table) for name in key.columns if not named([key.to], HOLD)}
+    return [name for name in named(catalog.columns(table), HOLD) if name not in references]
+
+
+def _undeclared(catalog: Catalog, graph: Graph) -> Iterator[Problem]:
+    policies = (graph.policy, *graph.policy.peers)
+    hold_tables = [holds.table for _, holds in declared_sources(policies) if isinstance(holds, Holds)]
+    for table in ancestors(catalog, (node.table for node in graph.nodes)):
+        sources = [f"{table}.{name}" for name in undeclared_columns(catalog, table, policies)]
+        sources += [
+            key.table
+            for key in catalog.to(table)
+            if named([split_name(key.table)[1]], HOLD)
+            and not any(catalog.overlap(key.table, declared) for declared in hold_tables)
+        ]
+        for source in sources:
+            what = f"{source} looks like a legal hold, but no policy declares it, so it protects nothing"
+            yield False, what, f"add it to holds in a policy for {table}, which may have enabled = false"
+
+
+def _past_times(catalog: Catalog, graph: Graph) -> Iterator[Problem]:
+    """Report a column that is read as the end of a hold, but whose times have all passed, as start times would."""
+    db = catalog.db
+    protections = {
+        (node.table, protection.holds, protection.unit): None for node in graph.nodes for protection in node.protections
+    }
+    for name, holds, unit in protections:
+        if not isinstance(holds, RowHold) or holds.column is None or holds.where or named([holds.column], HOLD_END):
+            continue
+        table, kind = graph.table(name), graph.types[name][holds.column]
+        if isinstance(kind, sa.Boolean) or (isinstance(kind, sa.Integer) and unit is None):
+            continue
+        if db.scalar(sa.select(sa.exists().where(flagged(holds, table, unit)))):
+            continue
+        column = db.dialect.identifier_preparer.quote(holds.column)
+        hint = (
+            f"if it records when a hold began, use holds = {{ where = {json.dumps(f'{column} IS NOT NULL')} }}; "
+            f'if it records when a hold ends, add where = "true" to the source'
+        )
+        if db.scalar(sa.select(sa.exists().where(has_passed(table.c[holds.column], unit)))):
+            yield True, f"{name}.{holds.column} holds no row, because all of its times are in the past", hint
+        elif isinstance(kind, sa.DateTime | sa.Date):
+            yield False, f"{name}.{holds.column} will hold a row only while its time is in the future", hint

@@ -1,0 +1,27 @@
+"""Recognise tables and columns by their names."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+HOLD: Final = r"(.*_)?(legal|on)?(holds?|held|litigations?)(_.*)?"
+"""The name of a column or table that stores legal holds."""
+HOLD_END: Final = r".*(until|till|through|(?<!susp)end|expir|releas|lift).*"
+"""The name of a column that stores when a hold ends."""
+
+
+def named(names: Iterable[str], *patterns: str) -> list[str]:
+    """Return the names whose snake case matches a pattern, in the order of the patterns."""
+    return list(dict.fromkeys(name for pattern in patterns for name in names if re.fullmatch(pattern, snake(name))))
+
+
+def snake(name: str) -> str:
+    """Convert a name to snake case."""
+    return re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "_", name).lower()
+
+
+def singular(name: str) -> str:
+    """Reduce a table or class name to a stem, so that ``BlogEntry`` and ``blog_entries`` are equal."""
+    return re.sub(r"(ies|y|s?e?s|e)$", "", re.sub(r"[^a-z0-9]", "", name.lower()))
