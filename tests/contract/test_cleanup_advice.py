@@ -25,7 +25,10 @@ def suggested(swept: Swept, table: str, *, children: bool = False) -> dict[str, 
 
 @pytest.mark.parametrize(("children", "left"), [(False, [2, 3, 4, 5]), (True, [2, 3, 5])])
 @pytest.mark.full_except("postgres-False-left0")
-def test_a_suggested_policy_respects_holds_and_children(swept: Swept, children: bool, left: list[int]) -> None:
+def test_a_suggested_policy_respects_holds_and_children(
+    swept: Swept, children: bool, left: list[int], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("redrive.cleanup.impact.TABLE_MINIMUM", 1)
     swept.do(
         'CREATE TABLE "Project" (id INTEGER PRIMARY KEY, "orgId" INTEGER NOT NULL)',
         'CREATE TABLE note (id INTEGER PRIMARY KEY, "projectId" INTEGER NOT NULL REFERENCES "Project" (id), '
@@ -69,6 +72,15 @@ def test_suggest_finds_composite_keys_and_numeric_expiry_times(swept: Swept) -> 
     with pytest.raises(NotFound) as refused:
         suggested(swept, "tokens")
     assert "token" in str(refused.value.hint)
+
+
+@pytest.mark.full_except("sqlite")
+def test_the_end_of_a_poll_is_not_suggested_as_its_deletion_date(swept: Swept) -> None:
+    swept.do(f"CREATE TABLE polls (id INTEGER PRIMARY KEY, expires_at {swept.time}, created_at {swept.time})")
+    policy = suggested(swept, "polls")
+    assert (policy.get("expires"), policy["age"], policy["keep"]) == (None, "created_at", "10y")
+    swept.do(f"ALTER TABLE polls ADD retain_until {swept.time}")
+    assert suggested(swept, "polls")["expires"] == "retain_until"
 
 
 @pytest.mark.promise("retention-check")

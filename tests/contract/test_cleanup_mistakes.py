@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tomllib
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,12 @@ def make_notes(swept: Swept, *columns: str) -> None:
     swept.make()
     swept.do(*(f"INSERT INTO note VALUES ({n}, 'a', '2020-01-01 00:00:00')" for n in range(1, 5)))
     swept.do(*(f"ALTER TABLE note ADD COLUMN {column}" for column in columns))
+
+
+def add_notes(swept: Swept, tenant: str, count: int, day: str) -> None:
+    first = swept.count("note") + 1
+    values = ", ".join(f"({n}, '{tenant}', '{day} 00:00:00')" for n in range(first, first + count))
+    swept.do(f"INSERT INTO note (id, tenant, at) VALUES {values}")
 
 
 def only_hint(findings: dict[str, str | None]) -> str:
@@ -98,9 +105,26 @@ def test_a_general_policy_cannot_override_a_longer_exception(swept: Swept) -> No
 @pytest.mark.full_except("postgres")
 def test_max_share_counts_rows_that_the_sweep_itself_unblocks(swept: Swept) -> None:
     make_notes(swept, "previous INTEGER REFERENCES note")
+    add_notes(swept, "a", 8, "2020-01-01")
     swept.do("CREATE INDEX note_previous ON note (previous)", "UPDATE note SET previous = nullif(id - 1, 0)")
     swept.sweep(notes={**NOTES, "max_share": "50%"})
-    assert swept.notes() == [1, 2, 3, 4]
+    assert swept.count("note") == 12
+
+
+@pytest.mark.parametrize(
+    ("expired", "days_ago", "live", "waits"),
+    [(1, 400, 2, False), (10, 400, 2, True), (100, 400, 900, True), (99, 400, 900, False), (100, 181, 900, False)],
+    ids=["few-rows", "table", "whole-tenant", "small-tenant", "dormant-tenant"],
+)
+@pytest.mark.full_except("sqlite-few-rows", "postgres-whole-tenant", "sqlite-dormant-tenant")
+def test_max_share_ignores_a_few_rows_but_not_a_whole_tenant(
+    swept: Swept, expired: int, days_ago: int, live: int, waits: bool
+) -> None:
+    swept.make()
+    add_notes(swept, "emptied", expired, str(datetime.now(UTC).date() - timedelta(days=days_ago)))
+    add_notes(swept, "active", live, "2999-01-01")
+    with swept.app(notes={**NOTES, "max_share": "20%"}) as app:
+        assert app.sweeps.run("notes").awaits_confirmation is waits
 
 
 @pytest.mark.full_except("sqlite")

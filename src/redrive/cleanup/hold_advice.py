@@ -38,7 +38,7 @@ def declared_sources(owners: Iterable[RetentionPolicy | Child]) -> Iterator[tupl
 
 
 def undeclared_columns(catalog: Catalog, table: str, policies: Iterable[RetentionPolicy]) -> list[str]:
-    """Return the columns of a table that are named like a hold, unless a policy declares a hold on that table's rows."""
+    """Return the columns of a table that are named like a hold, unless a policy declares a hold on its rows."""
     for protected, holds in declared_sources(policies):
         if catalog.overlap(holds.table if isinstance(holds, Holds) else protected, table):
             return []

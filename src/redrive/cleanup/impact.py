@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from typing import Final
 
 import sqlalchemy as sa
 from sqlalchemy import Connection, or_
@@ -13,10 +15,19 @@ from redrive.cleanup.custom_partitions import CHUNK
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.scope import Scope
-from redrive.cleanup.survey import HoldCount, survey
+from redrive.cleanup.survey import HoldCount, scopes, survey
 from redrive.domain.units import DAY
 from redrive.ledger.records import Record
 from redrive.ledger.times import span
+
+TABLE_MINIMUM: Final = 10
+"""The fewest rows of a table whose removal can exceed ``max_share``."""
+TENANT_SHARE: Final = 0.9
+"""The largest share of one tenant's rows that needs no confirmation, unless ``max_share`` is larger."""
+TENANT_MINIMUM: Final = 100
+"""The smallest backlog for which a tenant's share is checked."""
+BACKLOG_AGE: Final = 7 * DAY
+"""Rows that expired longer ago than this are a backlog."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,12 +80,7 @@ def measure(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
         TableImpact(one.table, one.affected, one.total, one.affected / max(one.total, 1)) for one in found.tables
     )
     limit = policy.max_share or 1.0
-    over = " and ".join(str(one) for one in tables if one.share > limit)
-    # Deleting the leaves of a tree unblocks their parents within the same sweep.
-    root = tables[0]
-    most = root.affected + found.counts.blocked_by.get(root.table, 0)
-    if not over and root.affected and (share := most / root.total) > limit:
-        over = f"up to {TableImpact(root.table, most, root.total, share)}"
+    over = _excess(tables, found.counts.blocked_by, limit) or _emptied_tenant(db, rows, cutoff_at, limit)
     return Impact(
         policy=policy.name,
         action=action,
@@ -89,6 +95,38 @@ def measure(db: Connection, rows: Rows, cutoff_at: int) -> Impact:
         over_limit=f"the sweep would {action} {over}, but max_share is {limit * 100:g}%" if over else None,
         warning=short_period(policy),
     )
+
+
+def _excess(tables: Sequence[TableImpact], blocked_by: Mapping[str, int], limit: float) -> str | None:
+    """Describe the tables that would lose more than the share ``limit`` of their rows."""
+    if over := [table for table in tables if table.share > limit and table.affected >= TABLE_MINIMUM]:
+        return " and ".join(map(str, over))
+    # Deleting the leaves of a tree unblocks their parents within the same sweep.
+    root = tables[0]
+    most = root.affected + blocked_by.get(root.table, 0)
+    if root.affected and most >= TABLE_MINIMUM and (share := most / root.total) > limit:
+        return f"up to {TableImpact(root.table, most, root.total, share)}"
+    return None
+
+
+def _emptied_tenant(db: Connection, rows: Rows, cutoff_at: int, limit: float) -> str | None:
+    """Describe the first tenant that would lose nearly all of its rows at once.
+
+    A dormant tenant loses its last rows in the first sweep after they expire. So only a tenant with a backlog counts,
+    which is the result of a new policy, a shortened period or wrong timestamps.
+    """
+    if limit >= 1 or rows.graph.tenant is None:
+        return None
+    owned = sa.select(sa.func.count()).select_from(rows.conditions.table)
+    owned = owned.where(rows.conditions.owned_by(rows.conditions.tenant))
+    for overdue in scopes(db, rows, cutoff_at - BACKLOG_AGE):
+        if rows.count(db, overdue).free < TENANT_MINIMUM:
+            continue
+        affected = rows.count(db, Scope(overdue.tenant, cutoff_at)).free
+        total = db.execute(owned, rows.parameters(overdue)).scalar_one()
+        if (share := affected / total) > max(limit, TENANT_SHARE):
+            return f"{TableImpact(rows.graph.root.table, affected, total, share)} for tenant {overdue.tenant}"
+    return None
 
 
 def _with_coverage(db: Connection, rows: Rows, sources: list[HoldCount]) -> tuple[HoldCount, ...]:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from itertools import takewhile
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -191,7 +191,9 @@ def _is_small(db: Connection, tables: Sequence[str]) -> bool:
 def create_index(db: Connection, table: str, columns: Sequence[str], *, concurrently: bool = False) -> str:
     """Return a CREATE INDEX statement. ``columns`` may include SQL expressions."""
     schema, name = split_name(table)
-    keys = [sa.Column(key) if key.isidentifier() else sa.text(f"({key})".replace(":", r"\:")) for key in columns]
+    keys: list[Any] = [
+        sa.Column(key) if key.isidentifier() else sa.text(f"({key})".replace(":", r"\:")) for key in columns
+    ]
     label = re.sub(r"\W+", "_", "_".join((name, *columns))).strip("_")[:63]
     index = sa.Index(label, *keys, postgresql_concurrently=concurrently)
     sa.Table(name, sa.MetaData(), *(key for key in keys if isinstance(key, sa.Column)), index, schema=schema)

@@ -92,7 +92,7 @@ def _reset(catalog: Catalog, link: Link) -> _Update:
     actions = {key.action for key in catalog.to(link.parent) if (key.table, key.columns) == (link.table, link.columns)}
     action = "SET DEFAULT" if "SET DEFAULT" in actions else "SET NULL"
     defaults = {column["name"]: column["default"] for column in sa.inspect(db).get_columns(table, schema)}
-    values = {
+    values: dict[str, ColumnElement[Any] | None] = {
         name: sa.literal_column(f"({defaults[name]})") if action == "SET DEFAULT" and defaults[name] else None
         for name in _reset_columns(catalog, link)
     }

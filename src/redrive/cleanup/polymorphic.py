@@ -17,7 +17,10 @@ from redrive.cleanup.target import in_the_way
 
 SAMPLE: Final = 1000
 """The number of rows whose values are compared with table names."""
-_TYPE_NAME: Final = r"(.*_)?(model|table)(_?(name|id))?|(.*_)?(entity|object|resource|record|target|owner|parent|ref)_?(type|kind|class)"
+_TYPE_NAME: Final = (
+    r"(.*_)?(model|table)(_?(name|id))?"
+    r"|(.*_)?(entity|object|resource|record|target|owner|parent|ref)_?(type|kind|class)"
+)
 _TYPE_VALUE: Final = re.compile(r"[A-Za-z_][\w.:\\]{0,99}")
 _ID: Final = r"_?(id|uuid|pk|key)$"
 

@@ -32,9 +32,15 @@ from redrive.errors import ConfigError, InvalidInput, NotFound
 _TENANT: Final = tuple(
     rf"{word}(_?(id|uuid))?" for word in ("tenant", "org(ani[sz]ation)?", "workspace", "company", "account", "team")
 )
-_EXPIRY: Final = r"expir(e|es|y|ation)(_?(at|on|date|time))?|(valid|retain|keep)_until"
-_AGE: Final = (_EXPIRY, r"(date_)?(creat|insert).*", r"(?!.*(updat|modif|edit|delet|birth)).*", r".*")
-_TIME: Final = r"(.*_)?(at|on|date|time|timestamp|ts|unix|created|updated|expires)|(create|update|delete|expire)[ds]?at"
+_EXPIRY: Final = r"expir(e|es|y|ation)(_?(at|on|date|time))?|valid_until"
+_DELETION: Final = r"(retain|keep)_until|(delete|purge)_after|purge_(at|on)"
+_DISPOSABLE: Final = r"(.*_)?(session|token|cache|lock|lease|nonce|otp|challenge|verification|reset)s?"
+"""The name of a table whose rows are useless once they have expired, unlike a poll, a subscription or a contract."""
+_AGE: Final = (r"(date_)?(creat|insert).*", r"(?!.*(updat|modif|edit|delet|birth)).*", r".*")
+_TIME: Final = (
+    r"(.*_)?(at|on|date|time|timestamp|ts|unix|created|updated|expires|until|after)"
+    r"|(create|update|delete|expire)[ds]?at"
+)
 _RELEASED: Final = r"(is_)?(released|lifted)(_at|_on)?"
 _DEPTH: Final = 4
 """The number of foreign keys that are followed to find a tenant or nested children."""
@@ -113,15 +119,19 @@ class _Draft:
 
     def _age(self) -> None:
         units = dict(self._time_columns())
-        found = named([name for name in units if not named([name], HOLD)], *_AGE)
+        times = [name for name in units if not named([name], HOLD)]
+        deadlines = named(times, _DELETION, *([_EXPIRY] if named([split_name(self._table)[1]], _DISPOSABLE) else []))
+        found = list(dict.fromkeys([*deadlines, *named(times, *_AGE)]))
         if not found:
             self._comment('REVIEW: no time column was found. Set age and keep, and unit = "s" if the time is a number.')
             return
-        if named(found[:1], _EXPIRY):
+        if deadlines:
             self._set("expires", found[0], f"A row is deleted once this time has passed.{_others(found)}")
         else:
             self._set("age", found[0], f"The retention period starts at this time.{_others(found)}")
             self._set("keep", "10y", 'Replace this with your retention period, such as "90d", "18mo" or "7y".')
+            for name in named(times, _EXPIRY)[:1]:
+                self._comment(f'If rows are useless after {name}, replace age and keep with expires = "{name}".')
         if unit := units[found[0]]:
             self._set("unit", unit, f"Inferred from the values of {found[0]}.")
 
