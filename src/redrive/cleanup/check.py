@@ -78,7 +78,7 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     hold_problems = try_hold(db, rows, policy)
     yield from hold_problems
     if not any(stops for stops, _, _ in hold_problems):  # otherwise the same statements would fail again
-        yield from hold_advice(catalog, rows.graph)
+        yield from hold_advice(catalog, rows)
         yield from polymorphic_problems(catalog, rows.graph)
         yield from obstacles(catalog, rows)
 

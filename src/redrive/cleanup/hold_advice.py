@@ -14,12 +14,13 @@ from redrive.cleanup.holds import flagged
 from redrive.cleanup.naming import HOLD, HOLD_END, named
 from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold
 from redrive.cleanup.references import Catalog
+from redrive.cleanup.rows import Rows
 from redrive.cleanup.times import has_passed
 
 
-def hold_advice(catalog: Catalog, graph: Graph) -> list[Problem]:
+def hold_advice(catalog: Catalog, rows: Rows) -> list[Problem]:
     """Report hold columns that hold nothing, and apparent hold sources that no policy declares."""
-    return list(dict.fromkeys([*_past_times(catalog, graph), *_undeclared(catalog, graph)]))
+    return list(dict.fromkeys([*_past_times(catalog, rows), *_undeclared(catalog, rows.graph)]))
 
 
 def ancestors(catalog: Catalog, tables: Iterable[str]) -> list[str]:
@@ -62,13 +63,11 @@ def _undeclared(catalog: Catalog, graph: Graph) -> Iterator[Problem]:
             yield False, what, f"add it to holds in a policy for {table}, which may have enabled = false"
 
 
-def _past_times(catalog: Catalog, graph: Graph) -> Iterator[Problem]:
+def _past_times(catalog: Catalog, rows: Rows) -> Iterator[Problem]:
     """Report a column that is read as the end of a hold, but whose times have all passed, as start times would."""
-    db = catalog.db
-    protections = {
-        (node.table, protection.holds, protection.unit): None for node in graph.nodes for protection in node.protections
-    }
-    for name, holds, unit in protections:
+    db, graph = catalog.db, rows.graph
+    sources = ((node.table, protection.holds, protection.unit) for node, protection, _ in rows.conditions.by_source)
+    for name, holds, unit in dict.fromkeys(sources):
         if not isinstance(holds, RowHold) or holds.column is None or holds.where or named([holds.column], HOLD_END):
             continue
         table, kind = graph.table(name), graph.types[name][holds.column]

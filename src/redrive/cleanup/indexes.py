@@ -121,7 +121,7 @@ class _Finder:
             onward = [*(link.columns for link in path.links), (path.column,)][1:]
             for link, columns in zip(path.links, onward, strict=True):
                 yield link.parent, columns, graph.table(link.parent)
-        protections = (protection for node in graph.nodes for protection in node.protections)
+        protections = (protection for _, protection, _ in self._rows.conditions.by_source)
         for holds, unit in dict.fromkeys((protection.holds, protection.unit) for protection in protections):
             if isinstance(holds, Holds) and holds.object:
                 yield holds.table, as_tuple(holds.object), open_holds(graph, holds, unit)
