@@ -41,7 +41,9 @@ def apply(swept: Swept, statement: str) -> None:
 
 
 @pytest.mark.promise("retention-check")
-def test_the_planner_decides_whether_the_selection_has_an_index(swept: Swept) -> None:
+@pytest.mark.parametrize("statistics", ["none", "current"])
+@pytest.mark.full_except("sqlite-none", "postgres-current")
+def test_the_planner_decides_whether_the_selection_has_an_index(swept: Swept, statistics: str) -> None:
     make_notes(swept)
     fill_notes(swept)
     for index, options, stops in [
@@ -51,10 +53,10 @@ def test_the_planner_decides_whether_the_selection_has_an_index(swept: Swept) ->
         ("(tenant, at) WHERE status = 'read'", {}, [True]),
         ("(at) WHERE status = 'read'", READ | {"tenant": False}, []),
         ("(lower(status), at)", {"where": "lower(status) = 'read'", "tenant": False}, []),
-        ("(status, at)", {"tenant": False}, [True]),
+        ("(id, at)", {"tenant": False}, [True]),
         ("(at, tenant)", {}, [True]),
     ]:
-        swept.do(f"CREATE INDEX candidate ON note {index}")
+        swept.do(f"CREATE INDEX candidate ON note {index}", *(["ANALYZE"] if statistics == "current" else []))
         assert [stop for stop, _ in index_findings(swept, **options)] == stops, (index, options)
         swept.do("DROP INDEX candidate")
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import secrets
 import tomllib
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -23,6 +25,21 @@ def notes_about(swept: Swept, word: str, **options: Any) -> list[bool]:
     """Return whether each finding that contains a word stops the sweep."""
     with swept.app(notes=NOTES | options) as app:
         return [finding.stops for finding in app.sweeps.check() if word in finding.what]
+
+
+@contextmanager
+def as_other_role(swept: Swept, policy: dict[str, Any]) -> Iterator[Redrive]:
+    """Sweep as a role that may use the tables in ``public``, but does not own them."""
+    role = f"sweeper_{secrets.token_hex(4)}"
+    swept.do(
+        f"CREATE ROLE {role}",
+        f"GRANT USAGE ON SCHEMA redrive_cleanup TO {role}",
+        f"GRANT ALL ON ALL TABLES IN SCHEMA public, redrive_cleanup TO {role}",
+    )
+    url = f"{swept.url}{'&' if '?' in swept.url else '?'}options=-c%20role%3D{role}"
+    with Redrive(swept.ledger, cleanup={"notes": policy | {"database": url}}) as app:
+        yield app
+    swept.do(f"DROP OWNED BY {role}", f"DROP ROLE {role}")
 
 
 @pytest.mark.promise("retention-check")
@@ -131,20 +148,27 @@ def test_a_nullable_key_is_neither_suggested_nor_accepted(swept: Swept) -> None:
 @pytest.mark.parametrize("table", ["note", "line"])
 @pytest.mark.full_except("note")
 def test_row_level_security_is_reported_as_such(swept_postgres: Swept, table: str) -> None:
-    swept, role = swept_postgres, f"sweeper_{secrets.token_hex(4)}"
+    swept = swept_postgres
     make_notes(swept, "CREATE TABLE line (note INTEGER PRIMARY KEY REFERENCES note ON DELETE CASCADE)")
     policy = NOTES | {"where": "id > 0"}
     assert swept.findings(notes=policy) == {}
-    swept.do(
-        f"CREATE ROLE {role}",
-        f"GRANT USAGE ON SCHEMA redrive_cleanup TO {role}",
-        f"GRANT ALL ON ALL TABLES IN SCHEMA public, redrive_cleanup TO {role}",
-        f"ALTER TABLE {table} ENABLE ROW LEVEL SECURITY",
-    )
-    url = f"{swept.url}{'&' if '?' in swept.url else '?'}options=-c%20role%3D{role}"
-    with Redrive(swept.ledger, cleanup={"notes": policy | {"database": url}}) as app:
+    swept.do(f"ALTER TABLE {table} ENABLE ROW LEVEL SECURITY")
+    with as_other_role(swept, policy) as app:
         (error,) = [finding for finding in app.sweeps.check() if finding.stops]
         assert (table in error.what, "where" in error.what) == (True, False)
         swept.do(str(error.hint).partition("run: ")[2])
         assert not any(finding.stops for finding in app.sweeps.check())
-    swept.do(f"DROP OWNED BY {role}", f"DROP ROLE {role}")
+
+
+def test_a_parent_in_an_inaccessible_schema_does_not_stop_the_sweep(swept_postgres: Swept) -> None:
+    make_notes(
+        swept_postgres,
+        "CREATE SCHEMA auth",
+        "CREATE TABLE auth.users (id INTEGER PRIMARY KEY)",
+        "ALTER TABLE note ADD author INTEGER REFERENCES auth.users",
+    )
+    assert swept_postgres.findings(notes=NOTES) == {}
+    with as_other_role(swept_postgres, NOTES) as app:
+        app.sweeps.run("notes")
+        app.run(burst=True)
+    assert swept_postgres.notes() == []

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -15,7 +15,7 @@ from redrive._compat import lazy_names
 from redrive.cleanup import privileges
 from redrive.cleanup.columns import moment, quoted, split_name, table_of, types_of
 from redrive.cleanup.graph import Graph, Reference
-from redrive.cleanup.hold_advice import hold_advice
+from redrive.cleanup.hold_advice import past_hold_times, undeclared_holds
 from redrive.cleanup.hold_check import Problem, try_hold
 from redrive.cleanup.impact import short_period
 from redrive.cleanup.indexes import index_problems
@@ -32,6 +32,7 @@ from redrive.ledger.records import Record
 
 SAMPLE: Final = 1000
 """The number of recent rows that are read to check the format of their times."""
+_INSUFFICIENT_PRIVILEGE: Final = "42501"
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +71,7 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
         yield from denied
         return
     _check_visibility(db, privileges.to_count(rows.graph))
-    yield from index_problems(catalog, rows)
+    yield from _as_permitted(index_problems, catalog, rows)
     for guard in rows.graph.guards:
         hold_version(db, guard, "")
     for check in (_longer_periods, _columns, _ages, _releases, hidden_health, _lock_timeout):
@@ -78,9 +79,22 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     hold_problems = try_hold(db, rows, policy)
     yield from hold_problems
     if not any(stops for stops, _, _ in hold_problems):  # otherwise the same statements would fail again
-        yield from hold_advice(catalog, rows)
-        yield from polymorphic_problems(catalog, rows.graph)
-        yield from obstacles(catalog, rows)
+        for inspect in (past_hold_times, undeclared_holds, polymorphic_problems, obstacles):
+            yield from _as_permitted(inspect, catalog, rows)
+
+
+def _as_permitted(inspect: Callable[[Catalog, Rows], Iterable[Problem]], catalog: Catalog, rows: Rows) -> list[Problem]:
+    """Run a check that follows foreign keys, which may lead into a schema that the sweeping role has no access to."""
+    problems: list[Problem] = []
+    try:
+        with catalog.db.begin_nested():
+            problems.extend(inspect(catalog, rows))  # keeps the problems that precede an error
+    except sa.exc.DBAPIError as exc:
+        if getattr(exc.orig, "sqlstate", None) != _INSUFFICIENT_PRIVILEGE:
+            raise
+        reason = str(exc.orig).partition("\n")[0]
+        problems.append((False, f"some related tables were not checked: {reason}", "run the check as their owner"))
+    return problems
 
 
 def _check_visibility(db: Connection, needs: Iterable[privileges.Need]) -> None:

@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator
 import sqlalchemy as sa
 
 from redrive.cleanup.columns import split_name
-from redrive.cleanup.graph import Graph
 from redrive.cleanup.hold_check import Problem
 from redrive.cleanup.holds import flagged
 from redrive.cleanup.naming import HOLD, HOLD_END, named
@@ -16,11 +15,6 @@ from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold
 from redrive.cleanup.references import Catalog
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.times import has_passed
-
-
-def hold_advice(catalog: Catalog, rows: Rows) -> list[Problem]:
-    """Report hold columns that hold nothing, and apparent hold sources that no policy declares."""
-    return list(dict.fromkeys([*_past_times(catalog, rows), *_undeclared(catalog, rows.graph)]))
 
 
 def ancestors(catalog: Catalog, tables: Iterable[str]) -> list[str]:
@@ -47,7 +41,9 @@ def undeclared_columns(catalog: Catalog, table: str, policies: Iterable[Retentio
     return [name for name in named(catalog.columns(table), HOLD) if name not in references]
 
 
-def _undeclared(catalog: Catalog, graph: Graph) -> Iterator[Problem]:
+def undeclared_holds(catalog: Catalog, rows: Rows) -> Iterator[Problem]:
+    """Report apparent hold sources that no policy declares, on the deleted rows or on rows that they refer to."""
+    graph = rows.graph
     policies = (graph.policy, *graph.policy.peers)
     hold_tables = [holds.table for _, holds in declared_sources(policies) if isinstance(holds, Holds)]
     for table in ancestors(catalog, (node.table for node in graph.nodes)):
@@ -58,12 +54,12 @@ def _undeclared(catalog: Catalog, graph: Graph) -> Iterator[Problem]:
             if named([split_name(key.table)[1]], HOLD)
             and not any(catalog.overlap(key.table, declared) for declared in hold_tables)
         ]
-        for source in sources:
+        for source in dict.fromkeys(sources):
             what = f"{source} looks like a legal hold, but no policy declares it, so it protects nothing"
             yield False, what, f"add it to holds in a policy for {table}, which may have enabled = false"
 
 
-def _past_times(catalog: Catalog, rows: Rows) -> Iterator[Problem]:
+def past_hold_times(catalog: Catalog, rows: Rows) -> Iterator[Problem]:
     """Report a column that is read as the end of a hold, but whose times have all passed, as start times would."""
     db, graph = catalog.db, rows.graph
     sources = ((node.table, protection.holds, protection.unit) for node, protection, _ in rows.conditions.by_source)

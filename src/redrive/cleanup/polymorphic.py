@@ -9,10 +9,10 @@ from typing import Final, NamedTuple
 import sqlalchemy as sa
 
 from redrive.cleanup.columns import split_name, table_of
-from redrive.cleanup.graph import Graph
 from redrive.cleanup.hold_check import Problem
 from redrive.cleanup.naming import named, singular, snake
 from redrive.cleanup.references import Catalog
+from redrive.cleanup.rows import Rows
 from redrive.cleanup.target import in_the_way
 
 SAMPLE: Final = 1000
@@ -33,9 +33,9 @@ class TypeColumn(NamedTuple):
     """The sampled value that names the parent table, if there is one."""
 
 
-def polymorphic_problems(catalog: Catalog, graph: Graph) -> Iterator[Problem]:
+def polymorphic_problems(catalog: Catalog, rows: Rows) -> Iterator[Problem]:
     """Report children without a foreign key that also contain rows of other parents, which would be deleted too."""
-    for link in dict.fromkeys(node.path[-1] for node in graph.nodes[1:]):
+    for link in dict.fromkeys(node.path[-1] for node in rows.graph.nodes[1:]):
         where = (link.where or "").lower()
         if link.enforced or where == "true":
             continue
