@@ -24,7 +24,9 @@ def make_notes(swept: Swept, *indexes: str, suffix: str = "") -> None:
 
 
 def fill_notes(swept: Swept) -> None:
-    swept.do(f"{NUMBERS} INSERT INTO note SELECT n, 't' || (n / 100), '2020-01-01', 'read', NULL FROM numbers")
+    """Add notes with many different times. With few, SQLite could skip over a leading time column."""
+    at = "date((2000 + n / 10) || '-01-01')"
+    swept.do(f"{NUMBERS} INSERT INTO note SELECT n, 't' || (n / 100), {at}, 'read', NULL FROM numbers")
 
 
 def index_findings(swept: Swept, **options: Any) -> list[tuple[bool, str]]:
