@@ -3,22 +3,27 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 import sqlalchemy as sa
-from sqlalchemy import Connection, and_
-from sqlalchemy.sql.elements import quoted_name
+from sqlalchemy import ColumnElement, Connection, and_
 from sqlalchemy.types import NullType
 
+from redrive._compat import lazy_names
 from redrive.cleanup import privileges
 from redrive.cleanup.columns import moment, quoted, split_name, table_of, types_of
 from redrive.cleanup.graph import Graph, Reference
+from redrive.cleanup.hold_advice import past_hold_times, undeclared_holds
 from redrive.cleanup.hold_check import Problem, try_hold
 from redrive.cleanup.impact import short_period
+from redrive.cleanup.indexes import index_problems
+from redrive.cleanup.obstacles import obstacles
 from redrive.cleanup.policy import UNITS, RetentionPolicy
+from redrive.cleanup.polymorphic import polymorphic_problems
 from redrive.cleanup.references import Catalog
+from redrive.cleanup.row_security import check_row_security
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.tables import check_installed, hold_version, statement
 from redrive.domain.units import DAY
@@ -27,6 +32,7 @@ from redrive.ledger.records import Record
 
 SAMPLE: Final = 1000
 """The number of recent rows that are read to check the format of their times."""
+_INSUFFICIENT_PRIVILEGE: Final = "42501"
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,22 +62,49 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     if denied := privileges.missing(db, privileges.to_resolve(policy)):
         yield from denied
         return
+    _check_visibility(db, privileges.to_resolve(policy))
     rows = Rows.of(db, policy)
-    yield from _indexes(db, rows.graph)
+    catalog = Catalog(db)
+    yield from _key(catalog, rows.graph)
     yield from _references(rows.graph)
     if denied := privileges.missing(db, privileges.to_sweep(rows.graph)):
         yield from denied
         return
+    _check_visibility(db, privileges.to_count(rows.graph))
+    yield from _as_permitted(index_problems, catalog, rows)
     for guard in rows.graph.guards:
         hold_version(db, guard, "")
     for check in (_longer_periods, _columns, _ages, _releases, hidden_health, _lock_timeout):
         yield from check(db, policy)
-    yield from try_hold(db, rows, policy)
+    hold_problems = try_hold(db, rows, policy)
+    yield from hold_problems
+    if not any(stops for stops, _, _ in hold_problems):  # otherwise the same statements would fail again
+        for inspect in (past_hold_times, undeclared_holds, polymorphic_problems, obstacles):
+            yield from _as_permitted(inspect, catalog, rows)
 
 
-def _indexes(db: Connection, graph: Graph) -> Iterator[Problem]:
-    """Report a key that does not identify one row, and missing indexes."""
-    catalog, swept = Catalog(db), graph.policy.table
+def _as_permitted(inspect: Callable[[Catalog, Rows], Iterable[Problem]], catalog: Catalog, rows: Rows) -> list[Problem]:
+    """Run a check that follows foreign keys, which may lead into a schema that the sweeping role has no access to."""
+    problems: list[Problem] = []
+    try:
+        with catalog.db.begin_nested():
+            problems.extend(inspect(catalog, rows))  # keeps the problems that precede an error
+    except sa.exc.DBAPIError as exc:
+        if getattr(exc.orig, "sqlstate", None) != _INSUFFICIENT_PRIVILEGE:
+            raise
+        reason = str(exc.orig).partition("\n")[0]
+        problems.append((False, f"some related tables were not checked: {reason}", "run the check as their owner"))
+    return problems
+
+
+def _check_visibility(db: Connection, needs: Iterable[privileges.Need]) -> None:
+    for table in dict.fromkeys(need.table for need in needs):
+        check_row_security(db, table)
+
+
+def _key(catalog: Catalog, graph: Graph) -> Iterator[Problem]:
+    """Report a key that does not identify one row."""
+    db, swept = catalog.db, graph.policy.table
     if graph.is_postgres and (heir := db.scalar(statement("heirs"), {"name": quoted(swept)})):
         yield (
             True,
@@ -81,24 +114,13 @@ def _indexes(db: Connection, graph: Graph) -> Iterator[Problem]:
     if not graph.unique:
         hint = "set key to the columns of a unique index; on a partitioned table, it includes the partition columns"
         yield True, f"{swept}.{', '.join(graph.key)} is not unique", hint
-    for table, columns, needed in missing_indexes(catalog, graph):
-        hint = f"without it, every batch scans the table: {create_index(db, table, columns)}"
-        yield True, f"{table} has no index that begins with {', '.join(needed)}", hint
-
-
-def missing_indexes(catalog: Catalog, graph: Graph) -> Iterator[tuple[str, tuple[str, ...], tuple[str, ...]]]:
-    """Yield each index without which batches would scan a table: the table, its ideal columns and the required ones."""
-    for table, columns, count in graph.indexes():
-        needed = columns[:count]
-        # A composite reference can be looked up by any of its columns.
-        choices: list[tuple[str, ...]] = [needed] if table == graph.root.table else [(name,) for name in columns]
-        # Rails and Django index a polymorphic reference by its type first, which the child's condition supplies.
-        conditions = [node.path[-1].where or "" for node in graph.nodes[1:] if node.table == table]
-        kind = catalog.type_column(table, columns[0])
-        if kind and conditions and all(kind in where for where in conditions):
-            choices.append((kind, columns[0]))
-        if not any(catalog.has_index(table, one) for one in choices):
-            yield table, columns, needed
+    policy = graph.policy
+    for name in sorted(set(graph.key) - catalog.required(swept) - {policy.tenant, policy.age}):
+        column = graph.table(swept).c[name]
+        # SQLite allows NULL in a primary key, but applications do not store it there.
+        if name not in catalog.primary_key(swept) or db.scalar(sa.select(sa.exists().where(column.is_(None)))):
+            hint = f"set key to a unique key whose columns are NOT NULL, or make {name} NOT NULL"
+            yield True, f"{swept}.{name} is in the key but can be NULL, and such rows could not be removed", hint
 
 
 def _references(graph: Graph) -> Iterator[Problem]:
@@ -141,19 +163,13 @@ def _longer_periods(db: Connection, policy: RetentionPolicy) -> Iterator[Problem
 
 
 def _columns(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
-    age = types_of(db, policy.table)[policy.age]
+    age = types_of(db, policy.table).get(policy.age)  # None for an expression
     if db.dialect.name == "postgresql" and isinstance(age, sa.DateTime) and not age.timezone:
         yield False, f"{policy.table}.{policy.age} has no time zone: it is read as UTC", None
     schema, table = split_name(policy.table)
     for column in sa.inspect(db).get_columns(table, schema):
         if column["name"] in (policy.tenant, policy.age) and column["nullable"]:
             yield False, f"rows without {policy.table}.{column['name']} never expire", None
-        if column["name"] in [name for name, value in policy.anonymise if value is None] and not column["nullable"]:
-            yield (
-                True,
-                f"{policy.table}.{column['name']} cannot be NULL",
-                f'use anonymise = {{ {column["name"]} = "deleted" }}',
-            )
 
 
 def _releases(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
@@ -173,11 +189,11 @@ def _releases(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
 
 def _ages(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     """Report times in the wrong format or unit, with which no row or every row would expire."""
-    schema, table = split_name(policy.table)
-    rows = sa.table(quoted_name(table, True), sa.column(policy.key_columns[-1]), sa.column(policy.age), schema=schema)
-    key, age = rows.c[policy.key_columns[-1]], rows.c[policy.age]
+    rows = table_of(policy.table, dict.fromkeys(types_of(db, policy.table), NullType()))
+    key = rows.c[policy.key_columns[-1]]
+    age: ColumnElement[Any] = rows.c.get(policy.age, sa.literal_column(f"({policy.age}\n)"))
     has_time = age > 0 if policy.unit else age.is_not(None)
-    newest = sa.select(age.label("age")).where(has_time).order_by(key.desc()).limit(SAMPLE).subquery()
+    newest = sa.select(age.label("age")).select_from(rows).where(has_time).order_by(key.desc()).limit(SAMPLE).subquery()
     name, unit = f"{policy.table}.{policy.age}", policy.unit
     if db.dialect.name == "sqlite":  # SQLite columns accept any value
         kind = sa.func.typeof(newest.c.age)
@@ -226,8 +242,4 @@ def _lock_timeout(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
             )
 
 
-def create_index(db: Connection, table: str, columns: Sequence[str]) -> str:
-    """Return a CREATE INDEX statement."""
-    schema, name = split_name(table)
-    indexed = sa.Table(name, sa.MetaData(), *map(sa.Column, columns), schema=schema)
-    return str(sa.schema.CreateIndex(sa.Index("_".join((name, *columns))[:63], *indexed.c)).compile(db))
+__getattr__ = lazy_names(__name__, "redrive.cleanup.indexes", "create_index")
