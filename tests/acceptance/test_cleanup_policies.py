@@ -44,11 +44,11 @@ def test_one_tenant_that_cannot_be_cleaned_is_a_dead_letter_with_its_reason(shop
     shop.do(f"INSERT INTO note_line (id, note_id) VALUES (1, {bad[1]})")
     ok("sweep", "run", "notes", "--at", AT)
     work()
-    assert shop.notes() == set(bad)
+    assert shop.notes() == {bad[1]}
     told = tenants()
     assert (told["northgate"]["state"], told["northgate"]["remaining"], told["oakfield"]["state"]) == (
         "dead",
-        3,
+        1,
         "done",
     )
     assert "has_lines" in told["northgate"]["problem"]

@@ -17,6 +17,7 @@ from sqlalchemy import Connection
 from redrive._compat import lazy_names
 from redrive.cleanup.identifiers import spellings
 from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.rejections import Rejections
 from redrive.cleanup.removal import Removed, remove
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.scope import Counts, Scope
@@ -75,6 +76,8 @@ class Batch:
     """Whether removable rows remain before the cursor, so that the next batch starts from the beginning."""
     wait_us: int = 0
     """How long to leave the partition to a worker that has the sweep's policy."""
+    rejected: str | None = None
+    """Set if the partition cannot continue because the database rejects its remaining rows. Describes them."""
 
 
 def take(
@@ -85,8 +88,12 @@ def take(
     fence: int,
     size: int,
     clock: Callable[[], int],
+    *,
+    skip: str | None = None,
 ) -> Batch:
     """Remove up to ``size`` rows, and finish the partition if no removable row remains.
+
+    With ``skip``, the cause for which the database rejected the next row, count that row and move past it instead.
 
     Raises :class:`LeaseLost` if a later attempt has begun, :class:`NoPartition` and :class:`NotDone`.
     """
@@ -113,7 +120,13 @@ def take(
         cutoff_at = min(current, authorised.cutoff_at)
     whole = replace(authorised, cutoff_at=min(cutoff_at, authorised.cutoff_at))
 
-    removed = remove(db, rows, policy, whole.beyond(part.cursor), size, sweep.secret)
+    rejections = Rejections.of(part.bounds)
+    if skip is None:
+        removed = remove(db, rows, policy, whole.beyond(part.cursor), size, sweep.secret)
+        rejections = replace(rejections, consecutive=0) if removed.deleted else rejections
+    else:
+        removed = _pass_over(db, rows, whole.beyond(part.cursor))
+        rejections = rejections.plus(skip) if removed.chosen else rejections
     changes: dict[str, Any] = {
         "fence": fence,
         "cursor": removed.last,
@@ -124,8 +137,9 @@ def take(
     }
     if removed.deleted or removed.children:
         changes |= _receipt(db, part, removed, {"at": now, **by, "cutoff_at": cutoff_at})
-    result = None
-    if removed.chosen < size:
+    result, rejected, bounds, deleted = None, None, part.bounds, part.deleted + removed.deleted
+    pass_ended = removed.chosen < size or rejections.exhausted
+    if pass_ended:
         # The cursor has reached the end, but rows before it may have been freed since: count from the beginning.
         if part.cursor is None and removed.due is not None and removed.deleted == removed.chosen:
             left = Counts(0, removed.due - removed.deleted, {})  # this batch began there and has counted them
@@ -134,14 +148,33 @@ def take(
         changes["cursor"] = None
         if left.free == 0:
             narrowed = 0 if authorised == whole else db.execute(*rows.left(authorised)).one()[0] - left.due
-            result = _result(part.deleted + removed.deleted, left, narrowed)
+            result = _result(deleted, left, narrowed)
             if result is Result.EMPTY and policy.tenants is not None and not db.scalar(*rows.lives(whole)):
                 result = Result.GONE
             changes |= {"held": left.held, "narrowed": narrowed, "result": result, "ended_at": clock()}
-            changes |= _blocked(part, left)
+            bounds, changes["problem"] = _blocked(bounds, left)
+            rejections = Rejections()
+        elif rejections.exhausted or (rejections.count and not _has_untried_rows(rejections, left, deleted)):
+            rejected = changes["problem"] = rejections.describe(policy)
+            rejections = Rejections()  # a replay tries every row again
+        elif rejections.count:
+            rejections = Rejections(deleted_before=deleted)
+    if (bounds := rejections.stored_in(bounds)) != part.bounds:
+        changes["bounds"] = bounds
     changes["took_us"] = (part.took_us or 0) + clock() - now
     db.execute(_PROGRESS, {"mine": delivery, **changes})
-    return Batch(removed.deleted, result, removed.chosen, again=removed.chosen < size and result is None)
+    return Batch(removed.deleted, result, removed.chosen, again=pass_ended and result is None, rejected=rejected)
+
+
+def _pass_over(db: Connection, rows: Rows, scope: Scope) -> Removed:
+    """Return the position of the next removable row, without removing it."""
+    place = db.execute(*rows.see(scope, limit=1)).first()
+    return Removed(0, None, 0, "") if place is None else Removed(1, list(place), 0, "")
+
+
+def _has_untried_rows(rejections: Rejections, left: Counts, deleted: int) -> bool:
+    """Return whether a pass that skipped rows has freed others, such as parents in a tree, so that another is useful."""
+    return left.free > rejections.count and deleted > rejections.deleted_before
 
 
 def _guard(db: Connection, rows: Rows, part: Any) -> int | None:
@@ -156,13 +189,12 @@ def _guard(db: Connection, rows: Rows, part: Any) -> int | None:
     return None if rows.policy.holds is None else versions[0]
 
 
-def _blocked(part: Any, left: Counts) -> dict[str, Any]:
-    """Return the partition column updates that record how many expired rows must stay because of related rows."""
-    if not left.blocked and "blocked" not in part.bounds:
-        return {}
+def _blocked(bounds: dict[str, Any], left: Counts) -> tuple[dict[str, Any], str | None]:
+    """Return the bounds and the problem that record how many expired rows must stay because of related rows."""
+    if not left.blocked and "blocked" not in bounds:
+        return bounds, None
     problem = ", ".join(f"{count:,} blocked by {table}" for table, count in left.blocked_by.items())
-    bounds = {**part.bounds, "blocked": left.blocked, "blocked_by": left.blocked_by}
-    return {"bounds": bounds, "problem": problem or None}
+    return {**bounds, "blocked": left.blocked, "blocked_by": left.blocked_by}, problem or None
 
 
 def _receipt(db: Connection, part: Any, removed: Removed, facts: dict[str, Any]) -> dict[str, Any]:

@@ -14,9 +14,10 @@ import sqlalchemy as sa
 from redrive.cleanup.batch import DIFFERS, Batch, NoPartition, Result, left_to_others, take
 from redrive.cleanup.health import worry
 from redrive.cleanup.policy import Health, RetentionPolicy
+from redrive.cleanup.rejections import Bisection, cause_of, rejection_in
 from redrive.cleanup.removal import NotDone
 from redrive.cleanup.tables import PARTITION, SWEEP, stop_batches
-from redrive.cleanup.target import PATIENT_MS, Target, Targets, error_summary, in_the_way, refusal, resized
+from redrive.cleanup.target import PATIENT_MS, Target, Targets, error_summary, in_the_way, resized
 from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Permanent, Postponed, Retry
 from redrive.errors import ConfigError
@@ -112,9 +113,6 @@ class Cleaner:
                 f"rows of {policy.table} are intact after being {done}; check for a trigger that reverts the change"
             )
         except sa.exc.DBAPIError as exc:
-            if (constraint := refusal(exc)) is not None:
-                self._note(target, context, constraint)
-                raise Refused(Category.REJECTED, constraint) from exc
             problem = error_summary(exc)
         else:
             if result is not Result.DONE:
@@ -127,6 +125,7 @@ class Cleaner:
     def _clean(self, context: Context, target: Target, policy: RetentionPolicy, sweep: str) -> Result:
         self._narrow(target, policy, sweep)
         whole, chosen, deleted = False, 0, 0  # for the current pass; whole: it began at the first row
+        bisection = Bisection()
         while True:
             if not context.holds_lease():
                 _log.warning(
@@ -135,9 +134,11 @@ class Cleaner:
                 raise Retry
             self._look(context, target, policy)
             began = time.monotonic()
-            batch = self._batch(context, target, policy, sweep)
+            batch = self._batch_or_skip(context, target, policy, sweep, bisection, self._size(policy))
             if batch.result is not None:
                 return batch.result
+            if batch.rejected is not None:
+                raise Refused(Category.REJECTED, batch.rejected)
             if batch.wait_us:
                 _log.warning("%s: %s", context.delivery_id, DIFFERS)
                 raise Postponed(timedelta(microseconds=batch.wait_us), alone=True)
@@ -183,15 +184,39 @@ class Cleaner:
         first = FIRST if policy.function is None else FIRST_FUNCTION
         return min(self._sizes.get(policy.name, first), policy.batch)
 
-    def _batch(self, context: Context, target: Target, policy: RetentionPolicy, sweep: str) -> Batch:
-        """Run one batch, retrying at half the size after a lock conflict or timeout."""
-        rows = target.rows(policy)
+    def _batch_or_skip(
+        self, context: Context, target: Target, policy: RetentionPolicy, sweep: str, bisection: Bisection, most: int
+    ) -> Batch:
+        """Run one batch of up to ``most`` rows. If it is rejected, shrink the next one, or skip its only row."""
+        size, cause = bisection.limit(most), None
+        try:
+            batch = self._batch(context, target, policy, sweep, size)
+        except sa.exc.DBAPIError as exc:
+            if (rejection := rejection_in(exc)) is None:
+                raise
+            bisection.rejected(size)
+            if size > 1:
+                return Batch(0, None)
+            rows = target.rows(policy)
+            with target.reading() as db:
+                cause = cause_of(db, rows, rejection)
+        if cause is not None:  # outside the except clause, so that no later traceback includes the error's row data
+            batch = self._batch(context, target, policy, sweep, 1, skip=cause)
+        bisection.committed(batch.chosen or size, skipped=cause is not None)
+        return batch
+
+    def _batch(
+        self, context: Context, target: Target, policy: RetentionPolicy, sweep: str, most: int, skip: str | None = None
+    ) -> Batch:
+        """Run one batch of up to ``most`` rows, retrying at half the size after a lock conflict or timeout."""
+        rows, clock = target.rows(policy), self._ledger().estimate
         for tries in range(1, IN_THE_WAY + 1):
-            size = self._size(policy)
+            usual = self._size(policy)
+            size = min(usual, most)
             try:
                 with target.writing(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
                     began = time.monotonic()
-                    batch = take(db, rows, policy, context.delivery_id, context.fence, size, self._ledger().estimate)
+                    batch = take(db, rows, policy, context.delivery_id, context.fence, size, clock, skip=skip)
                     took = time.monotonic() - began
             except NoPartition:
                 raise self._unknown(context, target, sweep) from None
@@ -200,12 +225,12 @@ class Cleaner:
                 self._note(target, context, problem)
                 raise Refused(Category.POLICY, problem) from None
             except sa.exc.DBAPIError as exc:
-                if not in_the_way(exc) or tries == IN_THE_WAY:
+                if rejection_in(exc) or not in_the_way(exc) or tries == IN_THE_WAY:
                     raise
                 self._sizes[policy.name] = max(1, size // 2)
                 time.sleep(0.1 * tries)
             else:
-                if batch.chosen == size or (batch.chosen and took > SLOW_S):  # a quick partial batch says little
+                if batch.chosen == usual or (batch.chosen and took > SLOW_S):  # a quick partial batch says little
                     self._sizes[policy.name] = next_size(batch.chosen, took, policy.batch)
                 return batch
         raise AssertionError("the last try raises")

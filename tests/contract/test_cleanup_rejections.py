@@ -1,0 +1,107 @@
+"""Rows that a trigger or constraint rejects are skipped and reported, and the rest of their partition is deleted."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+import sqlalchemy as sa
+from tests.contract.swept_support import POLICY, Swept
+from tests.wording import mentions
+
+from redrive import Redrive
+from redrive.cleanup.report import TenantView
+from redrive.recovery.preview import Selection
+
+NOTES = {**POLICY, "holds": False}
+
+
+def add_notes(swept: Swept, count: int) -> None:
+    swept.make()
+    values = ", ".join(f"({number}, 'acme', '2020-01-01', 'secret')" for number in range(1, count + 1))
+    swept.do("ALTER TABLE note ADD COLUMN body TEXT", f"INSERT INTO note VALUES {values}")
+
+
+def reject(swept: Swept, condition: str, *, table: str = "note", action: str = "ABORT", using: str = "") -> None:
+    """Create the trigger ``keep_signed``. On PostgreSQL, its message contains row data."""
+    if swept.url.startswith("sqlite"):
+        body = f"WHEN {condition} BEGIN SELECT RAISE({action}, 'it''s signed'); END"
+    else:
+        swept.do(
+            "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS "
+            f"$$BEGIN RAISE EXCEPTION USING MESSAGE = OLD.body {using}; END$$"
+        )
+        body = f"FOR EACH ROW WHEN ({condition}) EXECUTE FUNCTION refuse()"
+    swept.do(f"CREATE TRIGGER keep_signed BEFORE DELETE ON {table} {body}")
+
+
+def run_sweep(app: Redrive) -> tuple[str, TenantView]:
+    sweep = app.sweeps.run("notes").id
+    app.run(burst=True)
+    (tenant,) = app.sweeps.tenants(sweep)
+    return sweep, tenant
+
+
+def test_one_rejected_row_is_reported_and_can_be_replayed(swept: Swept, caplog: pytest.LogCaptureFixture) -> None:
+    add_notes(swept, 20)
+    reject(swept, "OLD.id = 7")
+    with swept.app(notes=NOTES) as app:
+        sweep, tenant = run_sweep(app)
+        assert swept.notes() == [7]
+        assert (tenant.state, tenant.deleted, tenant.failed) == ("dead", 19, 1)
+        assert mentions(tenant.problem, "1 row")
+        assert mentions(tenant.problem, "keep_signed on note")
+        assert "secret" not in f"{tenant.problem} {caplog.text}"
+        view = app.sweeps.show(sweep)
+        assert (view.is_whole, view.problem) == (False, f"acme: {tenant.problem}")
+
+        swept.do("DROP TRIGGER keep_signed" + ("" if swept.url.startswith("sqlite") else " ON note"))
+        app.releases.step(app.plans.create(Selection(), reason="the trigger is fixed", start=True).id)
+        app.run(burst=True)
+        view, proof = app.sweeps.show(sweep), app.sweeps.verify(sweep)
+    assert (swept.notes(), view.is_whole, view.problem, proof.deleted, proof.problems) == ([], True, None, 20, ())
+
+
+@pytest.mark.full_except("sqlite")
+def test_a_rejected_child_keeps_its_parent_and_siblings(swept: Swept) -> None:
+    add_notes(swept, 20)
+    swept.do(
+        "CREATE TABLE line (id INTEGER PRIMARY KEY, note INTEGER REFERENCES note (id), body TEXT)",
+        "CREATE INDEX line_note ON line (note)",
+        "INSERT INTO line VALUES (1, 1, 'secret'), (2, 1, 'secret'), (3, 2, 'secret'), (4, 20, 'secret')",
+    )
+    reject(swept, "OLD.id IN (2, 4)", table="line", action="ROLLBACK", using=", ERRCODE = '55000'")
+    with swept.app(notes={**NOTES, "children": [{"table": "line", "column": "note"}], "batch": 8}) as app:
+        _, tenant = run_sweep(app)
+    assert (swept.notes(), swept.notes("line"), tenant.failed) == ([1, 20], [1, 2, 4], 2)
+    assert mentions(tenant.problem, "2 rows")
+    assert mentions(tenant.problem, "keep_signed on line")
+
+
+@pytest.mark.full_except("sqlite")
+def test_parents_freed_after_a_rejection_are_deleted(swept: Swept) -> None:
+    add_notes(swept, 6)
+    swept.do(
+        "ALTER TABLE note ADD COLUMN parent INTEGER REFERENCES note (id)",
+        "CREATE INDEX note_parent ON note (parent)",
+        "UPDATE note SET parent = id - 1 WHERE id IN (2, 3, 5, 6)",
+    )
+    reject(swept, "OLD.id = 5")
+    with swept.app(notes=NOTES) as app:
+        _, tenant = run_sweep(app)
+    assert (swept.notes(), tenant.state) == ([4, 5], "dead")
+    assert mentions(tenant.problem, "1 row")
+
+
+@pytest.mark.full_except("sqlite")
+def test_work_is_bounded_when_every_row_is_rejected(swept: Swept) -> None:
+    add_notes(swept, 3000)
+    reject(swept, "OLD.id > 0")
+    errors: list[Any] = []
+    with swept.app(notes=NOTES) as app:
+        with app.cleaning.target("notes").reading() as db:
+            sa.event.listen(db.engine, "handle_error", lambda context: errors.append(context.statement))
+        _, tenant = run_sweep(app)
+    assert (tenant.state, tenant.deleted, tenant.failed) == ("dead", 0, 3000)
+    assert 100 <= len(errors) <= 110
+    assert mentions(tenant.problem, "keep_signed", "100 consecutive")
