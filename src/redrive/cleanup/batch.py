@@ -166,6 +166,17 @@ def take(
     return Batch(removed.deleted, result, removed.chosen, again=pass_ended and result is None, rejected=rejected)
 
 
+def count_pending(db: Connection, rows: Rows, delivery: str, limit: int) -> int:
+    """Count, without locks, up to ``limit`` rows that a partition's next batch may remove."""
+    part = db.execute(sa.select(PARTITION).where(PARTITION.c.delivery == delivery)).one_or_none()
+    if part is None or part.result is not None or not rows.policy.enabled:
+        return 0
+    sweep = db.execute(_SWEEP, {"mine": part.sweep}).one()
+    if sweep.cancelled_at is not None or not rows.graph.may_do(sweep.subject):
+        return 0
+    return len(db.execute(*rows.see(Scope.of(part.bounds, sweep.cutoff_at).beyond(part.cursor), limit=limit)).all())
+
+
 def _pass_over(db: Connection, rows: Rows, scope: Scope) -> Removed:
     """Return the position of the next removable row, without removing it."""
     place = db.execute(*rows.see(scope, limit=1)).first()
@@ -173,7 +184,7 @@ def _pass_over(db: Connection, rows: Rows, scope: Scope) -> Removed:
 
 
 def _has_untried_rows(rejections: Rejections, left: Counts, deleted: int) -> bool:
-    """Return whether a pass that skipped rows has freed others, such as parents in a tree, so that another is useful."""
+    """Return whether a pass that skipped rows has freed others, such as parents in a tree."""
     return left.free > rejections.count and deleted > rejections.deleted_before
 
 

@@ -11,11 +11,12 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 
-from redrive.cleanup.batch import DIFFERS, Batch, NoPartition, Result, left_to_others, take
+from redrive.cleanup.batch import DIFFERS, Batch, NoPartition, Result, count_pending, left_to_others, take
 from redrive.cleanup.health import worry
 from redrive.cleanup.policy import Health, RetentionPolicy
 from redrive.cleanup.rejections import Bisection, cause_of, rejection_in
 from redrive.cleanup.removal import NotDone
+from redrive.cleanup.row_rate import Allowance, batch_limit
 from redrive.cleanup.tables import PARTITION, SWEEP, stop_batches
 from redrive.cleanup.target import PATIENT_MS, Target, Targets, error_summary, in_the_way, resized
 from redrive.domain.outcome import Category
@@ -86,6 +87,10 @@ def next_size(size: int, took_s: float, most: int) -> int:
     return max(1, min(resized(size, took_s, BATCH_S, LEAST, most), 2 * size, affordable))
 
 
+def _largest_size(policy: RetentionPolicy) -> int:
+    return policy.batch if policy.rate is None else min(policy.batch, batch_limit(policy.rate))
+
+
 class Cleaner:
     """Runs partitions, and adapts each policy's batch size."""
 
@@ -125,7 +130,13 @@ class Cleaner:
     def _clean(self, context: Context, target: Target, policy: RetentionPolicy, sweep: str) -> Result:
         self._narrow(target, policy, sweep)
         whole, chosen, deleted = False, 0, 0  # for the current pass; whole: it began at the first row
-        bisection = Bisection()
+
+        def pending(limit: int) -> int:
+            rows = target.rows(policy)
+            with target.reading(statement_ms=policy.statement_timeout) as db:
+                return count_pending(db, rows, context.delivery_id, limit)
+
+        bisection, allowance = Bisection(), Allowance(self._ledger(), policy, pending)
         while True:
             if not context.holds_lease():
                 _log.warning(
@@ -134,7 +145,8 @@ class Cleaner:
                 raise Retry
             self._look(context, target, policy)
             began = time.monotonic()
-            batch = self._batch_or_skip(context, target, policy, sweep, bisection, self._size(policy))
+            batch = self._batch_or_skip(context, target, policy, sweep, bisection, allowance.limit(self._size(policy)))
+            allowance.spend(batch.chosen)
             if batch.result is not None:
                 return batch.result
             if batch.rejected is not None:
@@ -181,7 +193,7 @@ class Cleaner:
 
     def _size(self, policy: RetentionPolicy) -> int:
         """Return the size of the next batch."""
-        first = FIRST if policy.function is None else FIRST_FUNCTION
+        first = min(FIRST if policy.function is None else FIRST_FUNCTION, _largest_size(policy))
         return min(self._sizes.get(policy.name, first), policy.batch)
 
     def _batch_or_skip(
@@ -231,7 +243,7 @@ class Cleaner:
                 time.sleep(0.1 * tries)
             else:
                 if batch.chosen == usual or (batch.chosen and took > SLOW_S):  # a quick partial batch says little
-                    self._sizes[policy.name] = next_size(batch.chosen, took, policy.batch)
+                    self._sizes[policy.name] = next_size(batch.chosen, took, _largest_size(policy))
                 return batch
         raise AssertionError("the last try raises")
 

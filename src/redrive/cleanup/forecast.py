@@ -34,12 +34,14 @@ class Forecast(Record):
     rate: str | None
     """R: the rate limit on starting partitions."""
     per_second: float | None
-    """min(R, W / S)."""
+    """min(R, W / S), or fewer partitions if ``row_rate`` limits them."""
     bound: str
-    """The limiting factor: ``rate``, ``concurrency``, ``slots``, ``no_worker`` or ``unknown``."""
+    """The limiting factor: ``rate``, ``row_rate``, ``concurrency``, ``slots``, ``no_worker`` or ``unknown``."""
     takes_us: int | None
     period_us: int | None
     """The interval between scheduled sweeps."""
+    row_rate: str | None = None
+    """The policy's limit on removed rows, which is its ``rate`` option."""
 
     @property
     def too_long(self) -> bool:
@@ -56,7 +58,8 @@ def forecast(target: Target, policy: RetentionPolicy, ledger: Ledger, period_us:
         partitions = db.scalar(sa.select(SWEEP.c.partitions).where(*mine).order_by(SWEEP.c.due_at.desc()).limit(1))
         done = sa.exists().where(part.sweep == SWEEP.c.sweep, worked)
         last = sa.select(SWEEP.c.sweep).where(*mine, done).order_by(SWEEP.c.due_at.desc()).limit(1).scalar_subquery()
-        took = db.scalar(sa.select(sa.func.avg(part.took_us)).where(part.sweep == last, worked))
+        means = sa.select(sa.func.avg(part.took_us), sa.func.avg(part.deleted))
+        took, rows_each = db.execute(means.where(part.sweep == last, worked)).one()
     attempt_us = None if took is None else max(1, int(took))
 
     def measure(tx: Tx) -> tuple[int, str | None, int | None]:
@@ -68,6 +71,11 @@ def forecast(target: Target, policy: RetentionPolicy, ledger: Ledger, period_us:
     slots, rate, concurrency = ledger.read_sync(measure)
     per_second = None if rate is None else Rate.parse(rate).per_second
     ceiling = fairness.capacity(slots, attempt_us, per_second, concurrency)
-    takes = None if partitions is None else fairness.drain_us(partitions, 1.0, ceiling.per_second, 0.0)
-    told = (policy.name, partitions, attempt_us, slots, rate, ceiling.per_second, ceiling.bound.value)
-    return Forecast(*told, takes, period_us)
+    throughput, bound = ceiling.per_second, ceiling.bound.value
+    if policy.rate is not None and rows_each:
+        allowed = policy.rate.per_second / float(rows_each)
+        if throughput is None or allowed < throughput:
+            throughput, bound = allowed, "row_rate"
+    takes = None if partitions is None else fairness.drain_us(partitions, 1.0, throughput, 0.0)
+    row_rate = None if policy.rate is None else str(policy.rate)
+    return Forecast(policy.name, partitions, attempt_us, slots, rate, throughput, bound, takes, period_us, row_rate)

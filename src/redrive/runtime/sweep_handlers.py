@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
@@ -35,6 +35,12 @@ A failing partition still exhausts its attempts in about a day.
 _log = logging.getLogger("redrive.cleanup")
 
 
+def _retry_policy(policy: RetentionPolicy) -> Policy:
+    """Return the retry policy of a cleanup policy's partitions."""
+    max_age_us = PATIENT.max_age if policy.max_age_us is None else policy.max_age_us
+    return Policy(policy.max_attempts or PATIENT.max_attempts, timedelta(microseconds=max_age_us))
+
+
 class RetentionNotSet(Retry):
     """Ledger retention is not configured in this application. Another that shares the ledger may have it."""
 
@@ -56,6 +62,8 @@ class Cleaning:
     def add(self, policies: Mapping[str, Any]) -> None:
         """Register cleanup policies, replacing any with the same name."""
         parsed = parse_policies(policies)
+        for policy in parsed.values():
+            _retry_policy(policy)  # raises ConfigError now instead of in the first sweep
         if parsed and not self._policies:
             self.serve_schedules()
             self._app.handler(HANDLER, policy=PATIENT)(self.sweeps.cleaner.clean)
@@ -127,7 +135,8 @@ class Cleaning:
     def _queue(self, partitions: Sequence[Partition]) -> None:
         """Enqueue a sweep's partitions. They differ only in key and tenant, so the job is prepared once."""
         app, one = self._app, partitions[0]
+        retry_policy = _retry_policy(self._policies[one.policy])
         payload = {"policy": one.policy, "sweep": one.sweep}
-        spec = JobSpec(HANDLER, payload, one.key, one.label, destination=one.policy)
+        spec = JobSpec(HANDLER, payload, one.key, one.label, destination=one.policy, policy=retry_policy)
         first = prepare(spec, app.job_handlers[HANDLER], False, app.max_payload_bytes, app.ledger.estimate)
         app.accept([first._replace(delivery_id=one.id, tenant=one.label, key_text=one.key) for one in partitions])
