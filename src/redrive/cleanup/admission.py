@@ -18,8 +18,10 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
+from redrive.cleanup.confirmation import supersede_earlier
 from redrive.cleanup.custom_partitions import partitions
 from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.positions import erase_earlier
 from redrive.cleanup.rows import Place, Rows, Scope, Value
 from redrive.cleanup.tables import PARTITION, SWEEP, add_partitions, admit_alone, own_time
 from redrive.cleanup.target import LONG_MS, PATIENT_MS, Target, resized
@@ -114,11 +116,13 @@ def admit(
                 db.execute(queued.values(queued=found[-1].number))
             row = db.execute(sa.select(SWEEP).where(SWEEP.c.sweep == sweep)).one()
             if row.admitted_at is not None or row.cancelled_at is not None:
-                return sweep
+                break
             before, found = row.queued, _waiting(db, row) or _list(db, rows, row, now(), many)
         many = resized(many, time.monotonic() - began, LISTS_S, 1, CHUNK)
         if found:
             queue(found)
+    erase_earlier(target, policy.name, due_at)
+    return sweep
 
 
 def _begin(
@@ -151,6 +155,7 @@ def _begin(
         "cancelled_why": stop,
     }
     db.execute(sa.insert(SWEEP).values(**frozen, began_at=now, partitions=0, queued=0))
+    supersede_earlier(db, policy.name, sweep, due_at, now)
     if policy.divide is not None:
         count = _list_all(db, policy.name, sweep, partitions(db, rows, policy.divide, cutoff_at))
         db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(listed=DIVIDED, partitions=count))

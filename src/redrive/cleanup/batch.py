@@ -32,6 +32,8 @@ LEFT_US: Final = 4 * HOUR
 DIFFERS: Final = "the worker's policy differs from the sweep's; another worker may have the right one"
 BLOCKED: Final = sa.func.coalesce(PARTITION.c.bounds["blocked"].as_integer(), 0)
 """The blocked rows of a finished partition. Stored in ``bounds`` so that installed tables need no new column."""
+FAILING: Final = PARTITION.c.problem.is_not(None) & PARTITION.c.bounds["failing"].as_string().is_not(None)
+"""Whether a partition's problem makes its attempts fail until an operator fixes it, as a renamed column does."""
 _PARTITION: Final = sa.select(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine")).with_for_update()
 _PROGRESS: Final = sa.update(PARTITION).where(PARTITION.c.delivery == sa.bindparam("mine"))
 _SWEEP: Final = sa.select(SWEEP).where(SWEEP.c.sweep == sa.bindparam("mine"))
@@ -57,6 +59,10 @@ class Result(enum.StrEnum):
     """The policy is disabled, or has differed from the sweep's for hours."""
     CANCELLED = "cancelled"
     """The sweep was cancelled."""
+
+
+RESUMABLE: Final = (Result.CANCELLED, Result.DISABLED)
+"""The results of partitions that ``sweep resume`` runs again."""
 
 
 class NoPartition(Exception):
@@ -152,7 +158,7 @@ def take(
             if result is Result.EMPTY and policy.tenants is not None and not db.scalar(*rows.lives(whole)):
                 result = Result.GONE
             changes |= {"held": left.held, "narrowed": narrowed, "result": result, "ended_at": clock()}
-            bounds, changes["problem"] = _blocked(bounds, left)
+            bounds, changes["problem"] = _blocked(without_positions(bounds), left)
             rejections = Rejections()
         elif rejections.exhausted or (rejections.count and not _has_untried_rows(rejections, left, deleted)):
             rejected = changes["problem"] = rejections.describe(policy)
@@ -200,6 +206,11 @@ def _guard(db: Connection, rows: Rows, part: Any) -> int | None:
     return None if rows.policy.holds is None else versions[0]
 
 
+def without_positions(bounds: dict[str, Any]) -> dict[str, Any]:
+    """Return a partition's bounds without its first and last positions, whose keys may be personal data."""
+    return {**bounds, "after": None, "upto": None}
+
+
 def _blocked(bounds: dict[str, Any], left: Counts) -> tuple[dict[str, Any], str | None]:
     """Return the bounds and the problem that record how many expired rows must stay because of related rows."""
     if not left.blocked and "blocked" not in bounds:
@@ -230,7 +241,7 @@ def _mine(db: Connection, delivery: str, fence: int) -> Any:
 
 
 def _end(db: Connection, part: Any, now: int, result: Result, by: dict[str, Any]) -> Batch:
-    ended = {"result": result, "began_at": part.began_at or now, "ended_at": now, **by}
+    ended = {"result": result, "began_at": part.began_at or now, "ended_at": now, "cursor": None, **by}
     db.execute(_PROGRESS, {"mine": part.delivery, **ended})
     return Batch(0, result)
 
@@ -247,6 +258,15 @@ def _leave(db: Connection, part: Any, now: int, by: dict[str, Any]) -> Batch:
         return _end(db, part, now, Result.DISABLED, by)
     db.execute(_PROGRESS, {"mine": part.delivery, "differs_at": since, "problem": DIFFERS})
     return Batch(0, None, wait_us=wait_us)
+
+
+def note_problem(db: Connection, delivery: str, problem: str, *, failing: bool) -> None:
+    """Record a partition's problem for the sweep report. See :data:`FAILING`."""
+    part = db.execute(_PARTITION, {"mine": delivery}).one_or_none()
+    if part is not None and part.result is None:
+        bounds = {name: value for name, value in part.bounds.items() if name != "failing"}
+        bounds |= {"failing": True} if failing else {}
+        db.execute(_PROGRESS, {"mine": delivery, "problem": problem, "bounds": bounds})
 
 
 def left_to_others(since: int, now: int) -> int | None:

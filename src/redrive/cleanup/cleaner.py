@@ -11,13 +11,13 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 
-from redrive.cleanup.batch import DIFFERS, Batch, NoPartition, Result, count_pending, left_to_others, take
+from redrive.cleanup.batch import DIFFERS, Batch, NoPartition, Result, count_pending, left_to_others, note_problem, take
 from redrive.cleanup.health import worry
 from redrive.cleanup.policy import Health, RetentionPolicy
 from redrive.cleanup.rejections import Bisection, cause_of, rejection_in
 from redrive.cleanup.removal import NotDone
 from redrive.cleanup.row_rate import Allowance, batch_limit
-from redrive.cleanup.tables import PARTITION, SWEEP, stop_batches
+from redrive.cleanup.tables import SWEEP, stop_batches
 from redrive.cleanup.target import PATIENT_MS, Target, Targets, error_summary, in_the_way, resized
 from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Permanent, Postponed, Retry
@@ -107,7 +107,7 @@ class Cleaner:
         policy = self._policies.get(job["policy"])
         if policy is None:
             raise not_here(self._ledger(), context, UnknownPolicy(), f"this worker has no policy {job['policy']}")
-        target = self._targets.of(policy)
+        target, is_transient = self._targets.of(policy), False
         try:
             result = self._clean(context, target, policy, job["sweep"])
         except ConfigError as exc:
@@ -118,13 +118,13 @@ class Cleaner:
                 f"rows of {policy.table} are intact after being {done}; check for a trigger that reverts the change"
             )
         except sa.exc.DBAPIError as exc:
-            problem = error_summary(exc)
+            problem, is_transient = error_summary(exc), in_the_way(exc) or exc.connection_invalidated
         else:
             if result is not Result.DONE:
                 raise NoOp(result)
             return
         _log.warning("%s: %s", context.delivery_id, problem)
-        self._note(target, context, problem)
+        self._note(target, context, problem, failing=not is_transient)
         raise Hindered
 
     def _clean(self, context: Context, target: Target, policy: RetentionPolicy, sweep: str) -> Result:
@@ -254,8 +254,7 @@ class Cleaner:
                 return not_here(self._ledger(), context, UnknownSweep(), f"sweep {sweep} is not in the swept database")
         return NoOp("the sweep was cancelled and resumed, and another delivery has this partition")
 
-    def _note(self, target: Target, context: Context, problem: str) -> None:
+    def _note(self, target: Target, context: Context, problem: str, *, failing: bool = False) -> None:
         """Record the partition's problem for the sweep report, ignoring database errors."""
-        mine = sa.update(PARTITION).where(PARTITION.c.delivery == context.delivery_id)
         with contextlib.suppress(sa.exc.DBAPIError), target.writing() as db:
-            db.execute(mine.values(problem=problem))
+            note_problem(db, context.delivery_id, problem, failing=failing)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -11,6 +11,9 @@ from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.report import awaits_confirmation, row_of
 from redrive.cleanup.tables import SWEEP, stop_batches
 from redrive.errors import Conflict
+
+SUPERSEDED_BY: Final = "redrive"
+"""The actor recorded on a sweep that a later one has superseded."""
 
 
 def pending(db: Connection, policy: RetentionPolicy, sweep: str) -> Any:
@@ -28,7 +31,15 @@ def grant(db: Connection, policy: RetentionPolicy, sweep: str) -> None:
     """Let a sweep that awaits an operator's confirmation start. Raises :class:`Conflict` if it was cancelled."""
     stop_batches(db, sweep)
     pending(db, policy, sweep)
-    db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(cancelled_at=None, cancelled_why=None))
+    cleared = dict.fromkeys(("cancelled_at", "cancelled_by", "cancelled_why"))
+    db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep).values(**cleared))
+
+
+def supersede_earlier(db: Connection, policy: str, sweep: str, due_at: int, now: int) -> None:
+    """Cancel the policy's earlier sweeps that await confirmation, because the new ``sweep`` covers their rows."""
+    unconfirmed = SWEEP.c.cancelled_at.is_not(None), SWEEP.c.cancelled_by.is_(None)
+    earlier = sa.update(SWEEP).where(SWEEP.c.policy == policy, SWEEP.c.due_at < due_at, *unconfirmed)
+    db.execute(earlier.values(cancelled_at=now, cancelled_by=SUPERSEDED_BY, cancelled_why=f"superseded by {sweep}"))
 
 
 def request_again(db: Connection, sweep: str, reason: str) -> None:

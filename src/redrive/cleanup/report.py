@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
-from redrive.cleanup.batch import BLOCKED, Result, chained
+from redrive.cleanup.batch import BLOCKED, FAILING, RESUMABLE, Result, chained
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Rows, Scope
 from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP
@@ -37,7 +37,7 @@ _WORST: Final = (
 """Partition states, most urgent first. A tenant has the most urgent state of its partitions."""
 Standing = Callable[[str], str]
 """Returns the state of a delivery on the ledger."""
-_UNFINISHED: Final = (None, Result.CANCELLED, Result.DISABLED)
+_UNFINISHED: Final = (None, *RESUMABLE)
 """Results of partitions that may have left deletable rows. None means that the partition has not ended."""
 
 
@@ -177,6 +177,11 @@ def _problem(db: Connection, sweep: SweepView) -> str | None:
         return f"cancelled by {sweep.cancelled_by}: {sweep.cancelled_why}"
     if sweep.disabled:
         return "the policy was disabled or changed before all partitions had finished"
+    if sweep.open:
+        part = PARTITION.c
+        failing = sa.select(part.tenant, part.problem).where(part.sweep == sweep.id, part.result.is_(None), FAILING)
+        if first := db.execute(failing.order_by(part.number).limit(1)).first():
+            return f"{first.tenant}: {first.problem}"
     if not sweep.blocked:
         return None
     blocked = sa.select(PARTITION.c.bounds).where(PARTITION.c.sweep == sweep.id, BLOCKED > 0).limit(PAGE)
@@ -186,6 +191,12 @@ def _problem(db: Connection, sweep: SweepView) -> str | None:
 
 def last_complete(db: Connection, policy: str) -> int | None:
     """Return the time at which a policy's latest complete sweep ended."""
+    row = latest_complete(db, policy)
+    return None if row is None else view(db, row).ended_at
+
+
+def latest_complete(db: Connection, policy: str) -> Any:
+    """Return the row of a policy's latest complete sweep, or None."""
     part = PARTITION.c
     left_rows = sa.or_(part.result.is_(None), part.result == Result.DISABLED, BLOCKED > 0)
     complete = sa.select(SWEEP).where(
@@ -194,8 +205,7 @@ def last_complete(db: Connection, policy: str) -> int | None:
         SWEEP.c.cancelled_at.is_(None),
         ~sa.exists().where(part.sweep == SWEEP.c.sweep, left_rows),
     )
-    row = db.execute(complete.order_by(SWEEP.c.due_at.desc()).limit(1)).first()
-    return None if row is None else view(db, row).ended_at
+    return db.execute(complete.order_by(SWEEP.c.due_at.desc()).limit(1)).first()
 
 
 def broken(db: Connection, sweep: str, standing: Standing) -> str | None:

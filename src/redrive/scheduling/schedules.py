@@ -29,6 +29,7 @@ from redrive.domain.units import SECOND
 from redrive.domain.values import check_label, check_reason, utc_us
 from redrive.errors import Conflict, Forbidden, InvalidInput, NotFound
 from redrive.ledger.base import Ledger
+from redrive.ledger.queries import timeline
 from redrive.ledger.records import Record
 from redrive.ledger.tables import schedules
 from redrive.ledger.tables.audit import append_audit
@@ -75,7 +76,7 @@ class ScheduleView(Record):
     paused_by: str | None
     paused_why: str | None
     sweep_problem: str | None = None
-    """For a schedule of sweeps, the reason why its policy's latest sweep is incomplete."""
+    """For a schedule of sweeps, the reason why its policy's latest sweep is incomplete or cannot start."""
 
     def trouble(self, now: int) -> str | None:
         """Describe the schedule's problem at time ``now``, or return None if it is healthy or paused."""
@@ -128,7 +129,19 @@ class Schedules:
         rules = self._known.get(view.name)
         if self._sweep_problem is None or rules is None or rules.handler != SWEEP:
             return view
-        return replace(view, sweep_problem=self._sweep_problem(str(rules.payload.get("policy"))))
+        policy = str(rules.payload.get("policy"))
+        return replace(view, sweep_problem=self._start_problem(view.last, policy) or self._sweep_problem(policy))
+
+    def _start_problem(self, run: OccurrenceView | None, policy: str) -> str | None:
+        """Describe a run that has failed to start its sweep and is being retried, which can go on for a day."""
+        if run is None or (delivery_id := run.delivery) is None or run.disposition not in ("waiting", "leased"):
+            return None
+        delivery = self._ledger.read_sync(lambda tx: timeline.show(tx, timeline.find(tx, delivery_id)))
+        failed_attempts = delivery.attempt if delivery.disposition == "waiting" else delivery.attempt - 1
+        if failed_attempts < 1:
+            return None
+        error = delivery.last_error or delivery.last_category
+        return f"the sweep for {instant(run.due_at)} failed to start ({error}); run: redrive retention check {policy}"
 
     def rules(self, name: str) -> Schedule | None:
         """Return this application's definition of the named schedule, or None if it has none."""

@@ -1,0 +1,88 @@
+"""Erase the row positions that partitions no longer need.
+
+A partition's cursor and its bounds ``after`` and ``upto`` contain a row's key, which may be personal data.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from typing import Any, Final
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.batch import RESUMABLE, without_positions
+from redrive.cleanup.report import latest_complete
+from redrive.cleanup.tables import PARTITION, SWEEP, admit_alone
+from redrive.cleanup.target import Target, error_summary
+
+PAGE: Final = 1000
+"""Partitions updated per transaction."""
+ERASED: Final = "positions_erased"
+"""Set in the bounds of a sweep's first partition once the sweep has no positions, so that it is not scanned again."""
+_HAS_POSITION: Final = sa.or_(
+    PARTITION.c.cursor.is_not(None), *(PARTITION.c.bounds[name].as_string().is_not(None) for name in ("after", "upto"))
+)
+_log = logging.getLogger("redrive.cleanup")
+
+
+def erase_earlier(target: Target, policy: str, due_at: int) -> None:
+    """Erase the positions left in a policy's sweeps before ``due_at``. After an error, the next call continues.
+
+    A partition normally erases its own when it finishes. This covers partitions that an earlier release finished, and
+    those that were cancelled, disabled or failed and whose rows a later sweep has removed.
+    """
+    part = PARTITION.c
+    unmarked = sa.exists().where(
+        part.sweep == SWEEP.c.sweep, part.number == 1, part.bounds[ERASED].as_string().is_(None)
+    )
+    try:
+        with target.reading() as db:
+            earlier = sa.select(SWEEP).where(SWEEP.c.policy == policy, SWEEP.c.due_at < due_at, unmarked)
+            sweeps = db.execute(earlier).all()
+            complete = latest_complete(db, policy) if sweeps else None
+        for sweep in sweeps:
+            _erase(target, sweep, is_obsolete=complete is not None and complete.due_at > sweep.due_at)
+    except sa.exc.DBAPIError as exc:
+        _log.warning("cannot erase row keys from earlier sweeps of %s: %s", policy, error_summary(exc))
+
+
+def _erase(target: Target, sweep: Any, *, is_obsolete: bool) -> None:
+    """Erase the positions of a sweep's finished partitions and, if it ``is_obsolete``, of its stopped ones."""
+    part = PARTITION.c
+    erasable: Any = part.result.not_in(RESUMABLE)
+    if is_obsolete:
+        erasable = sa.or_(part.result.is_not(None), part.problem.is_not(None), sweep.cancelled_at is not None)
+    page = sa.select(PARTITION).where(part.sweep == sweep.sweep, erasable, _HAS_POSITION).order_by(part.number)
+    last = 0
+    while True:
+        with target.writing() as db:
+            partitions = db.execute(page.where(part.number > last).limit(PAGE).with_for_update()).all()
+            for partition in partitions:
+                bounds = without_positions(partition.bounds)
+                if partition.result in (None, *RESUMABLE) and bounds != partition.bounds:
+                    bounds["until_at"] = 0  # now covers no rows; without bounds it would overlap its neighbours
+                _update(db, partition, bounds=bounds, cursor=None)
+            if len(partitions) < PAGE:
+                _mark_if_erased(db, sweep.sweep, is_obsolete=is_obsolete)
+                return
+        last = partitions[-1].number
+
+
+def _mark_if_erased(db: Connection, sweep_id: str, *, is_obsolete: bool) -> None:
+    """Mark a sweep that has no positions and lists no more partitions."""
+    admit_alone(db, sweep_id)
+    part, this_sweep = PARTITION.c, SWEEP.c.sweep == sweep_id
+    sweep = db.execute(sa.select(SWEEP).where(this_sweep)).one()
+    if sweep.admitted_at is None and not (is_obsolete and sweep.cancelled_at is not None):
+        return
+    if isinstance(sweep.listed, list) and sweep.listed[1] is not None:  # cancelled while it was dividing a tenant
+        db.execute(sa.update(SWEEP).where(this_sweep).values(listed=[sweep.listed[0], None]))
+    if not db.scalar(sa.select(sa.exists().where(part.sweep == sweep_id, _HAS_POSITION))):
+        first = db.execute(sa.select(PARTITION).where(part.sweep == sweep_id, part.number == 1).with_for_update()).one()
+        _update(db, first, bounds={**first.bounds, ERASED: True})
+
+
+def _update(db: Connection, partition: Any, **values: Mapping[str, Any] | None) -> None:
+    db.execute(sa.update(PARTITION).where(PARTITION.c.delivery == partition.delivery).values(**values))
