@@ -53,7 +53,8 @@ def _erase(target: Target, sweep: Any, *, is_obsolete: bool) -> None:
     part = PARTITION.c
     erasable: Any = part.result.not_in(RESUMABLE)
     if is_obsolete:
-        erasable = sa.or_(part.result.is_not(None), part.problem.is_not(None), sweep.cancelled_at is not None)
+        has_stopped = part.result.is_not(None) | part.problem.is_not(None)
+        erasable = has_stopped if sweep.cancelled_at is None else sa.true()
     page = sa.select(PARTITION).where(part.sweep == sweep.sweep, erasable, _HAS_POSITION).order_by(part.number)
     last = 0
     while True:

@@ -117,7 +117,7 @@ def cause_of(db: Connection, rows: Rows, exc: sa.exc.DBAPIError) -> str:
     if not _is_from_trigger(exc):
         return str(refusal(exc))
     error: Any = exc.orig
-    triggers = db.execute(statement("application_triggers", dialect_of(db))).all()
+    triggers = list(db.execute(statement("application_triggers", dialect_of(db))))
     if isinstance(error, sqlite3.Error):
         literal = "'" + str(error).replace("'", "''") + "'"
         matches = [trigger for trigger in triggers if literal in trigger.source]
