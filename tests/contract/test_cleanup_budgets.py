@@ -113,7 +113,7 @@ def test_concurrent_reservations_never_exceed_the_bucket(swept: Swept) -> None:
         assert reserve(app.ledger, "notes", Rate.parse("10/s"), 10) <= SECOND, "a higher rate applies at once"
 
 
-@pytest.mark.parametrize("swept", ["sqlite"], indirect=True)
+@pytest.mark.full_except("sqlite")
 def test_the_forecast_accounts_for_the_rate(swept: Swept) -> None:
     add_notes(swept, 60)
     swept.sweep(notes={**NOTES, "partition": 20})

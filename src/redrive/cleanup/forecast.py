@@ -58,8 +58,12 @@ def forecast(target: Target, policy: RetentionPolicy, ledger: Ledger, period_us:
         partitions = db.scalar(sa.select(SWEEP.c.partitions).where(*mine).order_by(SWEEP.c.due_at.desc()).limit(1))
         done = sa.exists().where(part.sweep == SWEEP.c.sweep, worked)
         last = sa.select(SWEEP.c.sweep).where(*mine, done).order_by(SWEEP.c.due_at.desc()).limit(1).scalar_subquery()
-        means = sa.select(sa.func.avg(part.took_us), sa.func.avg(part.deleted))
-        took, rows_each = db.execute(means.where(part.sweep == last, worked)).one()
+        took = db.scalar(sa.select(sa.func.avg(part.took_us)).where(part.sweep == last, worked))
+        # Small partitions finish first, so a running sweep understates the rows of a partition.
+        running = sa.exists().where(part.sweep == SWEEP.c.sweep, part.result.is_(None), part.problem.is_(None))
+        ended = sa.select(SWEEP.c.sweep).where(*mine, done, ~running).order_by(SWEEP.c.due_at.desc()).limit(1)
+        measured = sa.func.coalesce(ended.scalar_subquery(), last)
+        rows_each = db.scalar(sa.select(sa.func.avg(part.deleted)).where(part.sweep == measured, worked))
     attempt_us = None if took is None else max(1, int(took))
 
     def measure(tx: Tx) -> tuple[int, str | None, int | None]:
