@@ -8,7 +8,6 @@ from typing import Final
 
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.domain import gates
-from redrive.domain.decide import MIN_DEFERRAL
 from redrive.domain.gates import Rate
 from redrive.domain.signals import Snooze
 from redrive.ledger.base import Ledger
@@ -17,13 +16,15 @@ from redrive.ledger.tx import Tx
 
 BURST_BATCHES: Final = 2
 """The bucket's capacity in full batches. A throttled partition resumes after more than a second, so one is too few."""
+MIN_WAIT_US: Final = 1_010_000
+"""The shortest wait. A burst run does not exit for a wait of up to a second, and would hang under a test clock."""
 
 
 class Throttled(Snooze):
     """The policy's rate allows no more rows for now. All of its partitions wait, without using attempts or slots."""
 
     def __init__(self, wait_us: int) -> None:
-        super().__init__(timedelta(microseconds=max(wait_us, MIN_DEFERRAL)))
+        super().__init__(timedelta(microseconds=max(wait_us, MIN_WAIT_US)))
         self.block = True
 
 
