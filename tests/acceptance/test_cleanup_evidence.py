@@ -65,7 +65,7 @@ def test_a_report_has_the_versions_of_policy_and_holds_the_failures_and_the_time
     assert report["duration_us"] is None, "a dead letter is not done"
     names = ("eligible", "deleted", "held", "failed", "remaining", "policy_version", "hold_version")
     assert [told["acme"][name] for name in names] == [3, 2, 1, 0, 0, version, 6]
-    assert [told["northgate"][name] for name in names[:5]] == [4, 0, 0, 4, 4]
+    assert [told["northgate"][name] for name in names[:5]] == [4, 3, 0, 1, 1]
     table = ok("sweep", "report", SWEEP).out
     assert all(word in table for word in ("FAILED", "HOLD VERSION", "TOOK", version, "in progress"))
     shop.do("DELETE FROM note_line")
