@@ -11,12 +11,14 @@ from typing import Any, Final
 
 import sqlalchemy as sa
 
-from redrive.cleanup.batch import DIFFERS, Batch, NoPartition, Result, left_to_others, take
+from redrive.cleanup.batch import DIFFERS, Batch, NoPartition, Result, count_pending, left_to_others, note_problem, take
 from redrive.cleanup.health import worry
 from redrive.cleanup.policy import Health, RetentionPolicy
+from redrive.cleanup.rejections import Bisection, cause_of, rejection_in
 from redrive.cleanup.removal import NotDone
-from redrive.cleanup.tables import PARTITION, SWEEP, stop_batches
-from redrive.cleanup.target import PATIENT_MS, Target, Targets, error_summary, in_the_way, refusal, resized
+from redrive.cleanup.row_rate import Allowance, batch_limit
+from redrive.cleanup.tables import SWEEP, stop_batches
+from redrive.cleanup.target import PATIENT_MS, Target, Targets, error_summary, in_the_way, resized
 from redrive.domain.outcome import Category
 from redrive.domain.signals import NoOp, Permanent, Postponed, Retry
 from redrive.errors import ConfigError
@@ -85,6 +87,10 @@ def next_size(size: int, took_s: float, most: int) -> int:
     return max(1, min(resized(size, took_s, BATCH_S, LEAST, most), 2 * size, affordable))
 
 
+def _largest_size(policy: RetentionPolicy) -> int:
+    return policy.batch if policy.rate is None else min(policy.batch, batch_limit(policy.rate))
+
+
 class Cleaner:
     """Runs partitions, and adapts each policy's batch size."""
 
@@ -101,7 +107,7 @@ class Cleaner:
         policy = self._policies.get(job["policy"])
         if policy is None:
             raise not_here(self._ledger(), context, UnknownPolicy(), f"this worker has no policy {job['policy']}")
-        target = self._targets.of(policy)
+        target, is_transient = self._targets.of(policy), False
         try:
             result = self._clean(context, target, policy, job["sweep"])
         except ConfigError as exc:
@@ -112,21 +118,25 @@ class Cleaner:
                 f"rows of {policy.table} are intact after being {done}; check for a trigger that reverts the change"
             )
         except sa.exc.DBAPIError as exc:
-            if (constraint := refusal(exc)) is not None:
-                self._note(target, context, constraint)
-                raise Refused(Category.REJECTED, constraint) from exc
-            problem = error_summary(exc)
+            problem, is_transient = error_summary(exc), in_the_way(exc) or exc.connection_invalidated
         else:
             if result is not Result.DONE:
                 raise NoOp(result)
             return
         _log.warning("%s: %s", context.delivery_id, problem)
-        self._note(target, context, problem)
+        self._note(target, context, problem, failing=not is_transient)
         raise Hindered
 
     def _clean(self, context: Context, target: Target, policy: RetentionPolicy, sweep: str) -> Result:
         self._narrow(target, policy, sweep)
         whole, chosen, deleted = False, 0, 0  # for the current pass; whole: it began at the first row
+
+        def pending(limit: int) -> int:
+            rows = target.rows(policy)
+            with target.reading(statement_ms=policy.statement_timeout) as db:
+                return count_pending(db, rows, context.delivery_id, limit)
+
+        bisection, allowance = Bisection(), Allowance(self._ledger(), policy, pending)
         while True:
             if not context.holds_lease():
                 _log.warning(
@@ -135,9 +145,12 @@ class Cleaner:
                 raise Retry
             self._look(context, target, policy)
             began = time.monotonic()
-            batch = self._batch(context, target, policy, sweep)
+            batch = self._batch_or_skip(context, target, policy, sweep, bisection, allowance.limit(self._size(policy)))
+            allowance.spend(batch.chosen)
             if batch.result is not None:
                 return batch.result
+            if batch.rejected is not None:
+                raise Refused(Category.REJECTED, batch.rejected)
             if batch.wait_us:
                 _log.warning("%s: %s", context.delivery_id, DIFFERS)
                 raise Postponed(timedelta(microseconds=batch.wait_us), alone=True)
@@ -180,18 +193,42 @@ class Cleaner:
 
     def _size(self, policy: RetentionPolicy) -> int:
         """Return the size of the next batch."""
-        first = FIRST if policy.function is None else FIRST_FUNCTION
+        first = min(FIRST if policy.function is None else FIRST_FUNCTION, _largest_size(policy))
         return min(self._sizes.get(policy.name, first), policy.batch)
 
-    def _batch(self, context: Context, target: Target, policy: RetentionPolicy, sweep: str) -> Batch:
-        """Run one batch, retrying at half the size after a lock conflict or timeout."""
-        rows = target.rows(policy)
+    def _batch_or_skip(
+        self, context: Context, target: Target, policy: RetentionPolicy, sweep: str, bisection: Bisection, most: int
+    ) -> Batch:
+        """Run one batch of up to ``most`` rows. If it is rejected, shrink the next one, or skip its only row."""
+        size, cause = bisection.limit(most), None
+        try:
+            batch = self._batch(context, target, policy, sweep, size)
+        except sa.exc.DBAPIError as exc:
+            if (rejection := rejection_in(exc)) is None:
+                raise
+            bisection.rejected(size)
+            if size > 1:
+                return Batch(0, None)
+            rows = target.rows(policy)
+            with target.reading() as db:
+                cause = cause_of(db, rows, rejection)
+        if cause is not None:  # outside the except clause, so that no later traceback includes the error's row data
+            batch = self._batch(context, target, policy, sweep, 1, skip=cause)
+        bisection.committed(batch.chosen or size, skipped=cause is not None)
+        return batch
+
+    def _batch(
+        self, context: Context, target: Target, policy: RetentionPolicy, sweep: str, most: int, skip: str | None = None
+    ) -> Batch:
+        """Run one batch of up to ``most`` rows, retrying at half the size after a lock conflict or timeout."""
+        rows, clock = target.rows(policy), self._ledger().estimate
         for tries in range(1, IN_THE_WAY + 1):
-            size = self._size(policy)
+            usual = self._size(policy)
+            size = min(usual, most)
             try:
                 with target.writing(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
                     began = time.monotonic()
-                    batch = take(db, rows, policy, context.delivery_id, context.fence, size, self._ledger().estimate)
+                    batch = take(db, rows, policy, context.delivery_id, context.fence, size, clock, skip=skip)
                     took = time.monotonic() - began
             except NoPartition:
                 raise self._unknown(context, target, sweep) from None
@@ -200,13 +237,13 @@ class Cleaner:
                 self._note(target, context, problem)
                 raise Refused(Category.POLICY, problem) from None
             except sa.exc.DBAPIError as exc:
-                if not in_the_way(exc) or tries == IN_THE_WAY:
+                if rejection_in(exc) or not in_the_way(exc) or tries == IN_THE_WAY:
                     raise
                 self._sizes[policy.name] = max(1, size // 2)
                 time.sleep(0.1 * tries)
             else:
-                if batch.chosen == size or (batch.chosen and took > SLOW_S):  # a quick partial batch says little
-                    self._sizes[policy.name] = next_size(batch.chosen, took, policy.batch)
+                if batch.chosen == usual or (batch.chosen and took > SLOW_S):  # a quick partial batch says little
+                    self._sizes[policy.name] = next_size(batch.chosen, took, _largest_size(policy))
                 return batch
         raise AssertionError("the last try raises")
 
@@ -217,8 +254,7 @@ class Cleaner:
                 return not_here(self._ledger(), context, UnknownSweep(), f"sweep {sweep} is not in the swept database")
         return NoOp("the sweep was cancelled and resumed, and another delivery has this partition")
 
-    def _note(self, target: Target, context: Context, problem: str) -> None:
+    def _note(self, target: Target, context: Context, problem: str, *, failing: bool = False) -> None:
         """Record the partition's problem for the sweep report, ignoring database errors."""
-        mine = sa.update(PARTITION).where(PARTITION.c.delivery == context.delivery_id)
         with contextlib.suppress(sa.exc.DBAPIError), target.writing() as db:
-            db.execute(mine.values(problem=problem))
+            note_problem(db, context.delivery_id, problem, failing=failing)
