@@ -1,9 +1,10 @@
 """A cleanup sweep against the best delete loop that one writes by hand, on one table in the same run.
 
-    .venv/bin/python benchmarks/sweep.py [--rows 300000] [--runs 5]
+    .venv/bin/python benchmarks/sweep.py [--rows 300000] [--runs 5] [--archive]
 
 The loop is one statement a batch: a keyset cursor, the legal holds, 5,000 rows, and no record of anything. Ours keeps
-its receipts. Exit status 1: less than 0.8 of the loop's rate, or it slows down as dead rows gather.
+its receipts. Exit status 1: less than 0.8 of the loop's rate, or it slows down as dead rows gather. With
+``--archive`` ours also keeps a copy of every row, and must reach 0.4 of the loop's rate.
 
     .venv/bin/python benchmarks/sweep.py --partitions 1000000 [--limit 480] [--divide] [--work]
 
@@ -31,6 +32,7 @@ from postgres_server import benchmark_server
 from redrive import Redrive
 
 BAR = 0.8
+ARCHIVE_BAR = 0.4
 FLAT = 1.3
 """Most that the last third of the batches may take for each row, compared with the first."""
 GROWS = 1.1
@@ -140,9 +142,12 @@ def main() -> int:
     parser.add_argument("--limit", type=float, default=480, metavar="SECONDS", help="end the admission after so long")
     parser.add_argument("--divide", action="store_true", help="have a function yield the partitions")
     parser.add_argument("--work", action="store_true", help="work through the partitions, too")
+    parser.add_argument("--archive", action="store_true", help="archive the deleted rows")
     options = parser.parse_args()
     named = ({"tenant": f"tenant-{n}", "key": "all"} for n in range(1, (options.partitions or 0) + 1))
     policy = {**POLICY, **({"divide": lambda db, before: named} if options.divide else {})}
+    policy |= {"archive": "30d"} if options.archive else {}
+    bar = ARCHIVE_BAR if options.archive else BAR
     with tempfile.TemporaryDirectory(prefix="redrive-bench-") as folder, benchmark_server(Path(folder)) as server:
         url = server.url(server.create_database())
         with psycopg.connect(url, autocommit=True) as conn, Redrive(url, cleanup={"notes": policy}) as app:
@@ -165,9 +170,9 @@ def main() -> int:
                 sweeps.append(rate)
                 growth.append(grown)
     ratio = median(mine / loop for mine, loop in zip(sweeps, loops, strict=True))
-    print(f"by hand {median(loops):,.0f} rows/s, ours {median(sweeps):,.0f} rows/s, ratio {ratio:.2f} (bar {BAR})")
+    print(f"by hand {median(loops):,.0f} rows/s, ours {median(sweeps):,.0f} rows/s, ratio {ratio:.2f} (bar {bar})")
     print(f"a row at the end takes {median(growth):.2f} of one at the beginning (bar {FLAT})")
-    return int(ratio < BAR or median(growth) > FLAT)
+    return int(ratio < bar or median(growth) > FLAT)
 
 
 if __name__ == "__main__":

@@ -40,6 +40,7 @@ AT_THE_LEDGER: Final = {
     "ledger copy": ("--to", "postgresql:///unused"),
     "ledger reopen": ("--reason", "postponed"),
     "audit export": (),
+    "sweep export": (SWEEP,),
     "audit verify": (),
     "audit checkpoint": (),
     "token create": ("--role", "viewer"),
@@ -266,6 +267,7 @@ def sweeps(far: Far) -> None:
     far.same("sweep", "show", SWEEP)
     assert far.same("sweep", "verify", SWEEP)["problems"] == []
     assert far("sweep", "forecast", "notes", "-o", "json").json["partitions"] == 3
+    assert "no rows" in far("sweep", "restore", SWEEP, code=6).err
 
 
 def fleet(far: Far) -> None:

@@ -20,7 +20,7 @@ LOCAL_ONLY = {
     *("audit.checkpoint", "audit.export", "audit.lately", "audit.verify", "limits.apply"),
     *("operations.has_result", "operations.named", "operations.payload_size", "operations.policy"),
     *("operations.purge", "operations.repair_clock", "operations.verify", "releases.canary", "releases.going_out"),
-    *("sweeps.explain", "sweeps.install", "sweeps.receipts", "sweeps.suggest"),
+    *("sweeps.explain", "sweeps.export", "sweeps.install", "sweeps.receipts", "sweeps.suggest"),
     *("tokens.create", "tokens.list", "tokens.revoke"),
 }
 """Operations that need direct database access."""

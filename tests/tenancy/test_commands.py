@@ -70,6 +70,8 @@ COMMANDS = {
     "dead correct": [f"{{dead}} null {CHANGE}"],
     "dead approve-discard": each(["{dead}", *FILTERS], CONFIRM),
     "dead discard": each(["{dead}", *FILTERS], CONFIRM),
+    "sweep restore": ["notes:2026-08-01T02:00Z", f"notes:2026-08-01T02:00Z {CONFIRM}"],
+    "sweep export": ["notes:2026-08-01T02:00Z"],
     "schedule run": ["{schedule}"],
     "schedule backfill": ["{schedule} --since 2026-08-02T00:00Z --until 2026-08-02T02:00Z"],
     "schedule pause": [f"{{schedule}} {CHANGE}"],

@@ -1,16 +1,94 @@
-"""The tables that only policies with ``archive`` or ``after_delete`` need in their swept database."""
+"""The tables that only policies with ``archive`` or ``after_delete`` need in their swept database.
+
+Times are microseconds since the Unix epoch, by the swept database's clock.
+"""
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Collection
+from typing import Any, Final
 
-from sqlalchemy import MetaData, Table
+import sqlalchemy as sa
+from sqlalchemy import JSON, BigInteger, Column, Connection, Identity, Index, Integer, MetaData, Table, Text
 
 from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.tables import own_time
+from redrive.domain.units import MINUTE
 
 OPTIONAL: Final = MetaData()
+CLAIM_US: Final = MINUTE
+"""The time after which another worker may claim an archive or outbox entry that was not completed."""
+_SERIAL: Final = BigInteger().with_variant(Integer(), "sqlite")
+
+ARCHIVE: Final = Table(
+    "redrive_archive",
+    OPTIONAL,
+    Column("number", _SERIAL, Identity(), primary_key=True),  # the order of deletion
+    Column("id", Text, nullable=False, unique=True),
+    Column("policy", Text, nullable=False),
+    Column("sweep", Text, nullable=False),
+    Column("tenant", Text, nullable=False),
+    Column("swept_table", Text, nullable=False),
+    Column("after_delete", JSON(none_as_null=True)),  # the option's value at the time of the deletion
+    Column("records", Integer, nullable=False),  # neither restored nor erased
+    Column("held", Integer, nullable=False, default=0),
+    Column("restored", Integer, nullable=False, default=0),
+    Column("erased", Integer, nullable=False, default=0),
+    Column("expires_at", BigInteger, nullable=False),
+    Column("erased_at", BigInteger),
+    Column("due_at", BigInteger),  # the next attempt to erase it; NULL once it is empty
+    Index("redrive_archive_sweep", "sweep", "number"),
+    Index("redrive_archive_due", "policy", "due_at"),
+)
+"""One row per archived batch. A record is a row of the swept table together with everything that its deletion changed.
+
+The row contains no data besides the tenant, and stays as evidence after the records are gone.
+"""
+
+ARCHIVE_PART: Final = Table(
+    "redrive_archive_part",
+    OPTIONAL,
+    Column("archive", Text, primary_key=True),
+    Column("position", Integer, primary_key=True, autoincrement=False),
+    Column("layout", Text, nullable=False),
+    Column("data", Text, nullable=False),
+)
+"""The rows that one statement of a batch deleted or reset. See :mod:`redrive.cleanup.archive_format`."""
+
+OUTBOX: Final = Table(
+    "redrive_outbox",
+    OPTIONAL,
+    Column("id", Text, primary_key=True),
+    Column("policy", Text, nullable=False),
+    Column("sweep", Text, nullable=False),
+    Column("tenant", Text, nullable=False),
+    Column("handler", Text, nullable=False),
+    Column("jobs", Integer, nullable=False),
+    Column("payloads", JSON, nullable=False),  # by the job's idempotency key
+    Column("due_at", BigInteger, nullable=False),  # the next attempt to relay it
+    Index("redrive_outbox_due", "policy", "due_at"),
+)
+"""The ``after_delete`` jobs of committed deletions, until they are on the ledger."""
 
 
 def tables_for(policy: RetentionPolicy) -> list[Table]:
     """Return the optional tables that a policy needs."""
     return OPTIONAL.sorted_tables if policy.archive_us is not None or policy.after_delete is not None else []
+
+
+def are_installed(db: Connection) -> bool:
+    """Return whether the optional tables exist."""
+    return sa.inspect(db).has_table(ARCHIVE.name)
+
+
+def next_due(db: Connection, table: Table, policies: Collection[str], *where: Any) -> sa.Select[Any]:
+    """Select the ID of the policies' archive or outbox entry that has been due for longest."""
+    due = sa.select(table.c.id).where(table.c.policy.in_(policies), table.c.due_at <= own_time(db), *where)
+    return due.order_by(table.c.due_at).limit(1)
+
+
+def claim(db: Connection, table: Table, policies: Collection[str], *where: Any) -> Any:
+    """Return the next due archive or outbox entry, or None. It is hidden from other workers for :data:`CLAIM_US`."""
+    entry = db.scalar(next_due(db, table, policies, *where).with_for_update(skip_locked=True))
+    postponed = sa.update(table).where(table.c.id == entry).values(due_at=own_time(db) + CLAIM_US)
+    return None if entry is None else db.execute(postponed.returning(table)).one()

@@ -9,6 +9,9 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
+from redrive.cleanup.archive import Archiver
+from redrive.cleanup.archive_tables import tables_for
+from redrive.cleanup.graph import Node
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Asked, Rows, key_of, key_text
 from redrive.cleanup.scope import Key, Place, Scope
@@ -41,21 +44,30 @@ def first_statement(
     """Return the statement that selects a batch. For a simple policy on PostgreSQL, it also deletes the rows."""
     if not rows.graph.single_statement:
         return rows.choose(scope, limit=size)
+    if tables_for(policy):
+        return rows.see(scope, limit=size)
     inner, outer = hmac_keys(secret)
     return rows.remove_next(scope, limit=size, inner=inner, outer=outer)
 
 
-def remove(db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str) -> Removed:
-    """Apply the policy's action to the next removable rows."""
+def remove(
+    db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str, sweep: str = ""
+) -> Removed:
+    """Apply the policy's action to the next removable rows.
+
+    With ``archive`` or ``after_delete``, also record them under the ID ``sweep``, which is then required.
+    """
+    if tables_for(policy) and not sweep:
+        raise ValueError("a policy with archive or after_delete needs the sweep's ID")
     asked = db.execute(*first_statement(db, rows, policy, scope, size, secret))
-    if rows.graph.single_statement:
+    if rows.graph.single_statement and not tables_for(policy):
         chosen, last, count, ids, due = asked.one()
         return Removed(chosen, last, count, ids or "", due=due)
     found = asked.all()
     if not found:
         return Removed(0, None, 0, "")
     keys, children = [key_of(place[1:]) for place in found], 0
-    if rows.graph.is_postgres:
+    if rows.graph.is_postgres and not rows.graph.single_statement:
         for lock in rows.locks:
             db.execute(lock, rows.parameters(scope, keys)).all()
         keys = _keys(db, rows.still(scope, keys=keys))
@@ -65,25 +77,31 @@ def remove(db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, si
         if db.execute(*rows.there(scope, keys=keys)).first() is not None:
             raise NotDone
     elif keys:
-        keys, children = _remove_with_children(db, rows, scope, keys)
+        archiver = Archiver(db, rows, sweep, str(scope.tenant)) if tables_for(policy) else None
+        keys, children = _remove_with_children(db, rows, scope, keys, archiver)
+        if archiver is not None:
+            archiver.finish(len(keys))
         if not policy.deletes and keys:
             restored = set(_keys(db, rows.there(scope, keys=keys)))  # by one of the application's triggers
             keys = [key for key in keys if key not in restored]
     return Removed(len(found), list(found[-1]), len(keys), keyed_digest(secret, keys), children)
 
 
-def _remove_with_children(db: Connection, rows: Rows, scope: Scope, keys: list[Key]) -> tuple[list[Key], int]:
+def _remove_with_children(
+    db: Connection, rows: Rows, scope: Scope, keys: list[Key], archiver: Archiver | None
+) -> tuple[list[Key], int]:
     """Remove locked rows with their descendants. Returns the removed keys and the number of descendants.
 
     If a row survives, because of a trigger or a new protected child, start again without it so it keeps its children.
     """
-    if not rows.child_deletions:
-        return _keys(db, rows.remove(scope, keys=keys)), 0
+    if not rows.child_deletions and not (archiver and rows.graph.nullified):
+        return _remove_roots(db, rows, scope, keys, archiver), 0
     while keys:
         with db.begin_nested() as savepoint:
             parameters = rows.parameters(scope, keys)
-            children = sum(_delete(db, deletion, parameters) for deletion in rows.child_deletions)
-            removed = _keys(db, rows.remove(scope, keys=keys))
+            deletions = zip(rows.graph.deletion_order, rows.child_deletions, strict=True)
+            children = sum(_delete(db, node, deletion, parameters, archiver) for node, deletion in deletions)
+            removed = _remove_roots(db, rows, scope, keys, archiver)
             if len(removed) >= len(keys):
                 return removed, children
             savepoint.rollback()
@@ -91,7 +109,18 @@ def _remove_with_children(db: Connection, rows: Rows, scope: Scope, keys: list[K
     return [], 0
 
 
-def _delete(db: Connection, deletion: Any, parameters: dict[str, Any]) -> int:
+def _remove_roots(db: Connection, rows: Rows, scope: Scope, keys: list[Key], archiver: Archiver | None) -> list[Key]:
+    action, parameters = rows.remove(scope, keys=keys)
+    if archiver is None:
+        return _keys(db, (action, parameters))
+    if rows.graph.single_statement:  # the rows are not locked, so an update may have placed a hold on them since
+        action = action.where(*rows.conditions.unflagged(rows.graph.root, action.table))
+    return archiver.delete(rows.graph.root, action, parameters)
+
+
+def _delete(db: Connection, node: Node, deletion: Any, parameters: dict[str, Any], archiver: Archiver | None) -> int:
+    if archiver is not None and archiver.copies(node):
+        return len(archiver.delete(node, deletion, parameters))
     if db.dialect.name == "postgresql":
         return db.execute(deletion, parameters).rowcount
     # SQLite's row count omits the rows that a cascade within the table reaches first.

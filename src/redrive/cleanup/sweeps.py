@@ -13,8 +13,9 @@ from typing import Any
 
 import sqlalchemy as sa
 
+from redrive.access import lookup
 from redrive.access.declaration import get, operation, post
-from redrive.cleanup import confirmation, privileges
+from redrive.cleanup import archive_check, archive_report, confirmation, privileges
 from redrive.cleanup import ledger_retention as own
 from redrive.cleanup import report as evidence
 from redrive.cleanup.admission import CHUNK, Partition, Queue, admit, sweep_id
@@ -25,9 +26,10 @@ from redrive.cleanup.explain import explain
 from redrive.cleanup.forecast import Forecast, forecast
 from redrive.cleanup.impact import Impact, measure, short_period
 from redrive.cleanup.monitor import Monitor
-from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.policy import RetentionPolicy, last_name
 from redrive.cleanup.removal import first_statement
 from redrive.cleanup.report import Proof, Standing, SweepView, TenantView, awaits_confirmation, row_of, view
+from redrive.cleanup.restore import Restore, RestoreReport, stop_partitions
 from redrive.cleanup.rows import Scope, Value
 from redrive.cleanup.schema import guarded_tables
 from redrive.cleanup.suggest import suggest
@@ -144,7 +146,10 @@ class Sweeps:
         found: list[Finding] = []
         for rule in self._policies.values() if policy is None else [self._rule(policy)]:
             with self._targets.of(rule).trying() as db:
-                found += look(db, rule)
+                findings = list(look(db, rule))
+                if not any(finding.stops for finding in findings):
+                    findings += archive_check.findings(db, rule)
+            found += findings
         return found
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/impact", "measure_sweep"))
@@ -159,7 +164,11 @@ class Sweeps:
         with target.reading(snapshot=True) as db:
             for _, what, hint in privileges.missing(db, privileges.to_count(rows.graph)):
                 raise ConfigError(what, param="cleanup", hint=hint)
-            return replace(measure(db, rows, due_at - rule.keep_us), upper_bound=rule.divide is not None)
+            return replace(
+                measure(db, rows, due_at - rule.keep_us),
+                upper_bound=rule.divide is not None,
+                archive_us=rule.archive_us,
+            )
 
     @operation(Role.VIEWER, "view sweeps")
     def plan(
@@ -333,6 +342,86 @@ class Sweeps:
             db.execute(sa.update(SWEEP).where(SWEEP.c.sweep == sweep.sweep).values(**cleared, **queued))
         return None
 
+    # The archive.
+
+    @operation(Role.ADMIN, "restore sweeps", endpoint=get("/sweeps/{sweep}/restore", "preview_sweep_restore"))
+    @explained()
+    def preview_restore(
+        self, sweep: str, *, tenant: str | None = None, discard_dropped_columns: bool = False, actor: str = "library"
+    ) -> RestoreReport:
+        """Report what :meth:`restore` would do, by restoring each batch and rolling it back."""
+        _, target, tenants = self._archive_of(sweep, tenant, actor)
+        return Restore(target, sweep, preview=True, discard_dropped_columns=discard_dropped_columns).run(tenants)
+
+    @operation(Role.ADMIN, "restore sweeps", endpoint=post("/sweeps/{sweep}/restore", "restore_sweep"))
+    @explained()
+    def restore(
+        self,
+        sweep: str,
+        *,
+        reason: str,
+        tenant: str | None = None,
+        discard_dropped_columns: bool = False,
+        actor: str = "library",
+    ) -> RestoreReport:
+        """Put a sweep's archived rows back. Records with a conflict stay in the archive. Safe to repeat.
+
+        The restored rows are still expired. Running sweeps are stopped for their tenants, but the next sweep deletes
+        them again unless the policy is corrected.
+
+        Args:
+            sweep: ID of a sweep whose policy had ``archive``.
+            reason: Reason to record in the audit log.
+            tenant: Restore only this tenant's rows. Defaults to the selected tenant, or else all tenants.
+            discard_dropped_columns: Restore rows without the values of columns that have been dropped since.
+            actor: Who restores the rows.
+
+        Raises:
+            Conflict: The sweep has no archive, or a sweep that could delete the restored rows is starting.
+        """
+        check_reason(reason)
+        rule, target, tenants = self._archive_of(sweep, tenant, actor)
+        scope = {"tenants": None if tenants is None else sorted(tenants)}
+        # The ledger may be another database. Write to it first, so that no restored row lacks an audit entry.
+        self._audit("sweep.restore", sweep, reason, actor, json.dumps(scope))
+        with target.reading() as db:
+            tables = {last_name(layout.table) for layout in archive_report.layouts(db, sweep, tenants)}
+        deleters = {rule.name, *(peer.name for peer in rule.peers if last_name(peer.table) in tables)}
+        stopped = stop_partitions(target, sweep, tenants, deleters, self._now())
+        report = Restore(target, sweep, preview=False, discard_dropped_columns=discard_dropped_columns).run(tenants)
+        counts = {"restored": report.restored, "rows": report.rows, "conflicted": report.conflicted}
+        self._audit("sweep.restored", sweep, reason, actor, json.dumps(scope | counts))
+        return replace(report, stopped_partitions=stopped)
+
+    @operation(Role.ADMIN, "export sweep archives")
+    @explained()
+    def export(
+        self, sweep: str, *, tenant: str | None = None, reason: str | None = None, actor: str = "library"
+    ) -> Iterator[dict[str, Any]]:
+        """Record an export in the audit log, and return an iterator with one JSON object for each archived row.
+
+        Args:
+            sweep: ID of a sweep whose policy had ``archive``.
+            tenant: Export only this tenant's rows. Defaults to the selected tenant, or else all tenants.
+            reason: Reason to record in the audit log.
+            actor: Who exports the rows.
+        """
+        _, target, tenants = self._archive_of(sweep, tenant, actor)
+        scope = {"tenants": None if tenants is None else sorted(tenants)}
+        self._audit("sweep.exported", sweep, reason, actor, json.dumps(scope))
+        return archive_report.export(target, sweep, tenants)
+
+    def _archive_of(
+        self, sweep: str, tenant: str | None, actor: str
+    ) -> tuple[RetentionPolicy, Target, frozenset[str] | None]:
+        """Return an archived sweep's policy and database, and the tenants that a call covers. None means all."""
+        tenants, (rule, target) = lookup.tenants(actor, tenant), self._of(sweep)
+        with target.reading() as db:
+            check_installed(db)
+            row_of(db, sweep)
+            archive_report.require(db, sweep, tenants)
+        return rule, target, tenants
+
     # Reporting.
 
     @operation(Role.VIEWER, "view sweeps")
@@ -373,7 +462,7 @@ class Sweeps:
             return self._view(db, row_of(db, sweep))
 
     def _view(self, db: sa.Connection, row: Any) -> SweepView:
-        found = view(db, row)
+        found = replace(view(db, row), archive=archive_report.summary(db, row.sweep))
         if found.ended_at is not None or row.cancelled_at is not None:
             return found
         return replace(found, problem=evidence.broken(db, found.id, self._standing) or found.problem)

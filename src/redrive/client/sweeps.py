@@ -25,6 +25,8 @@ class RemoteSweeps(RemoteService):
     confirm = remote(Sweeps.confirm)
     cancel = remote(Sweeps.cancel)
     resume = remote(Sweeps.resume)
+    preview_restore = remote(Sweeps.preview_restore)
+    restore = remote(Sweeps.restore)
 
     def plan(
         self, policy: str, at: datetime | None = None, after: str | None = None, *, actor: str = ""

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from redrive.cli.command import Reason, WhyNot, check_reason, command
+from redrive.cli.commands.sweep_archive import Sweep, export, print_archive, print_undo_period, restore
 from redrive.cli.commands.sweep_output import print_impact
 from redrive.cli.output import Cell, plural, utc
 from redrive.cli.session import Session
@@ -27,7 +28,6 @@ if TYPE_CHECKING:
 
 group = typer.Typer(help="Delete expired rows from your tables, and review the results.", no_args_is_help=True)
 Policy = Annotated[str, typer.Argument(help="Name of the cleanup policy", metavar="POLICY")]
-Sweep = Annotated[str, typer.Argument(help="Sweep ID, such as notes:2026-08-21T02:00Z", metavar="SWEEP")]
 At = Annotated[
     str | None, typer.Option("--at", help="Timestamp at which row ages are measured (default: now)", metavar="TIME")
 ]
@@ -79,6 +79,7 @@ def plan(
         f"and keep {held:,} held; nothing was deleted"
     )
     print_impact(session.out, impact)
+    print_undo_period(session, impact)
     return 0
 
 
@@ -97,6 +98,7 @@ def run(session: Session, policy: Policy, at: At = None, no_counts: NoCounts = F
     _print_summary(session, made)  # first, because scripts read the sweep ID from the first line
     if impact is not None:
         print_impact(session.out, impact)
+        print_undo_period(session, impact)
     if made.awaits_confirmation:
         return UNCONFIRMED
     if session.out.is_table and made.open:
@@ -174,6 +176,7 @@ def show(session: Session, sweep: Sweep) -> int | None:
         ("rows", f"{view.deleted:,} deleted, {left}"),
     ]
     session.out.facts(facts)
+    print_archive(session.out, view.archive)
     _print_problem(session, view)
     return 0
 
@@ -264,6 +267,7 @@ def _print_summary(session: Session, view: SweepView) -> None:
         f"{view.id}: {_state(view)}, {view.done:,} of {plural(view.partitions, 'partition')} done; "
         f"{plural(view.deleted, 'row')} from before {utc(view.cutoff_at)} deleted, {view.held:,} held"
     )
+    print_archive(session.out, view.archive)
     _print_problem(session, view)
 
 
@@ -313,3 +317,5 @@ command(group, "report")(report)
 command(group, "verify")(verify)
 command(group, "cancel", settings=("actor",))(cancel)
 command(group, "resume", settings=("actor",))(resume)
+command(group, "restore", settings=("actor",))(restore)
+command(group, "export", settings=("actor",))(export)

@@ -1,0 +1,208 @@
+"""The stored form of archived rows, and their conversion back to SQL values.
+
+A part is a JSON array of rows, each an array of values. PostgreSQL values are in their text form, which every type can
+read back exactly. SQLite values keep their storage class: blobs and floats, which JSON cannot carry, are tagged.
+"""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass, replace
+from functools import cached_property, lru_cache
+from typing import Any, Final, NamedTuple, Self
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
+from redrive.cleanup.columns import quoted, split_name
+from redrive.cleanup.tables import dialect_of, statement
+
+Row = Sequence[Any]
+RecordKey = tuple[Any, ...]
+"""The key of a row of the swept table, which identifies its record within one archived batch."""
+ROW_NUMBER: Final = "redrive_row"
+"""The column of :meth:`Part.as_query` that contains each row's index."""
+_INTEGERS: Final = ("smallint", "integer", "bigint")
+
+
+class LiveColumn(NamedTuple):
+    """A column as the database defines it now."""
+
+    type: str
+    generated: bool
+    required: bool
+    """Whether an INSERT must give it a value."""
+    default: str | None
+
+
+@dataclass(frozen=True)
+class Layout:
+    """The meaning of the values in a part's rows."""
+
+    table: str
+    columns: list[str]
+    types: list[str]
+    record: list[int]
+    """The positions of the record's key. Outside the swept table, it follows the columns."""
+    link: list[str]
+    """The columns that refer to the row's deleted parent. Empty for the record's own row."""
+    row_key: list[str] | None = None
+    """Set if the rows were not deleted, but had ``link`` reset by a foreign key. These columns identify them."""
+
+    @property
+    def deleted(self) -> bool:
+        """Whether the rows were deleted."""
+        return self.row_key is None
+
+    def dumps(self) -> str:
+        """Return the stored form."""
+        return json.dumps(asdict(self))
+
+    @classmethod
+    def loads(cls, text: str) -> Self:
+        """Parse the stored form."""
+        return cls(**json.loads(text))
+
+    def document(self, row: Row) -> dict[str, Any]:
+        """Return a row as a JSON object, for exports and job payloads."""
+        return {
+            name: _json_value(value, kind) for name, kind, value in zip(self.columns, self.types, row, strict=False)
+        }
+
+
+@dataclass(frozen=True)
+class Part:
+    """The rows of one table that one statement deleted or reset."""
+
+    position: int
+    layout: Layout
+    rows: list[Row]
+
+    @cached_property
+    def records(self) -> list[RecordKey]:
+        """The record to which each row belongs."""
+        return [tuple(row[position] for position in self.layout.record) for row in self.rows]
+
+    def of(self, records: Collection[RecordKey]) -> Part:
+        """Return the part with only the rows of some records."""
+        return replace(self, rows=[row for row, key in zip(self.rows, self.records, strict=True) if key in records])
+
+    def values(self, columns: Iterable[str]) -> list[tuple[Any, ...]]:
+        """Return each row's values in some columns."""
+        positions = [self.layout.columns.index(name) for name in columns]
+        return [tuple(row[position] for position in positions) for row in self.rows]
+
+    def as_query(self, db: Connection, live: dict[str, LiveColumn], columns: Iterable[str]) -> str:
+        """Return SQL that selects the rows from the parameter ``rows``, with the columns' current types.
+
+        A column that was added after the rows were archived is NULL.
+        """
+        positions = {name: position for position, name in enumerate(self.layout.columns)}
+        if dialect_of(db) == "postgres":
+            source = "jsonb_array_elements(CAST(:rows AS jsonb)) WITH ORDINALITY AS archived (value, number)"
+            selected, template = [f"number - 1 AS {ROW_NUMBER}"], "value ->> {}"
+        else:
+            _register(db)
+            source, selected, template = "json_each(:rows)", [f"key AS {ROW_NUMBER}"], "redrive_archived(value, {})"
+        for name in dict.fromkeys(columns):
+            value = template.format(positions[name]) if name in positions else "NULL"
+            kind = live[name].type if name in live else None
+            typed = f"CAST({value} AS {escaped(kind)})" if kind else value
+            selected.append(f"{typed} AS {identifier(name)}")
+        return f"SELECT {', '.join(selected)} FROM {source}"  # noqa: S608 - names are quoted
+
+    @cached_property
+    def parameters(self) -> dict[str, str]:
+        """The parameters of :meth:`as_query`."""
+        return {"rows": dump_rows(self.rows)}
+
+
+def live_columns(db: Connection, table: str) -> dict[str, LiveColumn]:
+    """Read a table's columns from the catalog. Returns none if the table does not exist."""
+    dialect = dialect_of(db)
+    name = quoted(table) if dialect == "postgres" else split_name(table)[1]
+    columns = db.execute(statement("archive_columns", dialect), {"name": name})
+    return {column: LiveColumn(*definition) for column, *definition in columns}
+
+
+def use_exact_text(db: Connection) -> None:
+    """Make values convert to text and back without loss, until the transaction ends."""
+    if dialect_of(db) == "postgres":
+        db.execute(statement("exact_text"))
+
+
+def identifier(name: str) -> str:
+    """Quote a column name for ``sa.text``."""
+    return escaped('"' + name.replace('"', '""') + '"')
+
+
+def escaped(sql: str) -> str:
+    """Escape colons, which ``sa.text`` would read as parameters."""
+    return sql.replace(":", "\\:")
+
+
+def dump_rows(rows: Iterable[Row]) -> str:
+    """Encode rows for storage."""
+    return json.dumps([[_tagged(value) for value in row] for row in rows], separators=(",", ":"))
+
+
+def load_parts(db: Connection, archive: str) -> list[Part]:
+    """Read the parts of an archived batch, in the order of deletion."""
+    stored = sa.select(ARCHIVE_PART).where(ARCHIVE_PART.c.archive == archive).order_by(ARCHIVE_PART.c.position)
+    return [Part(part.position, Layout.loads(part.layout), _loads(part.data)) for part in db.execute(stored)]
+
+
+def records_in(parts: Iterable[Part]) -> list[RecordKey]:
+    """Return the distinct records of some parts."""
+    return list(dict.fromkeys(key for part in parts for key in part.records))
+
+
+def keep_only(
+    db: Connection, archive: str, parts: Iterable[Part], records: Collection[RecordKey], **changes: Any
+) -> None:
+    """Remove all other records from an archived batch, and apply ``changes`` to its row."""
+    for part in parts:
+        stored = ARCHIVE_PART.c.archive == archive, ARCHIVE_PART.c.position == part.position
+        remaining = part.of(records).rows
+        if not remaining:
+            db.execute(sa.delete(ARCHIVE_PART).where(*stored))
+        elif len(remaining) < len(part.rows):
+            db.execute(sa.update(ARCHIVE_PART).where(*stored).values(data=dump_rows(remaining)))
+    changes |= {"records": len(records)} | ({} if records else {"held": 0, "due_at": None})
+    db.execute(sa.update(ARCHIVE).where(ARCHIVE.c.id == archive).values(**changes))
+
+
+def _tagged(value: Any) -> Any:
+    if isinstance(value, bytes):
+        return {"blob": value.hex()}
+    return {"real": value.hex()} if isinstance(value, float) else value
+
+
+def _untagged(value: dict[str, str]) -> bytes | float:
+    return bytes.fromhex(value["blob"]) if "blob" in value else float.fromhex(value["real"])
+
+
+def _loads(text: str) -> Any:
+    return json.loads(text, object_hook=_untagged)
+
+
+def _json_value(value: Any, kind: str) -> Any:
+    if isinstance(value, bytes):
+        return f"\\x{value.hex()}"  # as PostgreSQL writes it
+    if isinstance(value, float) and abs(value) == float("inf"):
+        return "Infinity" if value > 0 else "-Infinity"
+    if value is not None and kind in _INTEGERS:
+        return int(value)
+    return value == "true" if value is not None and kind == "boolean" else value
+
+
+def _register(db: Connection) -> None:
+    """Define the SQLite function that reads one value of an archived row."""
+    connection, parse = db.connection.driver_connection, lru_cache(maxsize=1)(_loads)
+    assert connection is not None
+    with suppress(sqlite3.OperationalError):  # already defined, and a statement is running
+        connection.create_function("redrive_archived", 2, lambda row, position: parse(row)[position])

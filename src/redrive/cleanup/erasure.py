@@ -1,0 +1,117 @@
+"""Erase archived records when their undo period ends, unless a legal hold has been placed on them since.
+
+As in a batch, safety depends on the order of statements: acquire the guard, evaluate the holds, erase.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any, Final
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup import holds, outbox
+from redrive.cleanup.archive_format import (
+    ROW_NUMBER,
+    Part,
+    RecordKey,
+    keep_only,
+    live_columns,
+    load_parts,
+    records_in,
+    use_exact_text,
+)
+from redrive.cleanup.archive_tables import ARCHIVE, claim, next_due
+from redrive.cleanup.conditions import Test
+from redrive.cleanup.graph import Node
+from redrive.cleanup.identifiers import spellings
+from redrive.cleanup.policy import AfterDelete, Holds, RetentionPolicy
+from redrive.cleanup.rows import Rows
+from redrive.cleanup.scope import Scope
+from redrive.cleanup.tables import hold_version, own_time, share_guard
+from redrive.cleanup.target import Target
+from redrive.domain.units import HOUR
+from redrive.errors import ConfigError
+
+RECHECK_US: Final = HOUR
+"""The interval at which held records are examined again."""
+
+
+def erase_next(target: Target, policy: RetentionPolicy) -> bool:
+    """Erase the unheld records of one expired batch. Returns whether there was such a batch.
+
+    Raises :class:`ConfigError` and erases nothing if the policy's holds cannot be evaluated.
+    """
+    with target.reading() as db:
+        if db.scalar(next_due(db, ARCHIVE, [policy.name])) is None:
+            return False
+    # The claim commits separately, so that a batch that keeps failing does not stay first in line.
+    with target.writing() as db:
+        claimed = claim(db, ARCHIVE, [policy.name])
+    if claimed is None:
+        return False
+    rows = target.rows(policy)
+    with target.writing(lock_ms=policy.lock_timeout, statement_ms=policy.statement_timeout) as db:
+        _erase(db, rows, db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.id == claimed.id).with_for_update()).one())
+    return True
+
+
+def _erase(db: Connection, rows: Rows, archive: Any) -> None:
+    if not archive.records:
+        return
+    for tenant in spellings(archive.tenant):
+        share_guard(db, archive.sweep, tenant)
+    for guard in rows.graph.guards:
+        hold_version(db, guard, archive.tenant)  # raises an error if the guard is not installed
+    use_exact_text(db)
+    parts = load_parts(db, archive.id)
+    held = {key for part in parts if part.layout.deleted for key in _held_records(db, rows, archive, part)}
+    expired = set(records_in(parts)) - held
+    if archive.after_delete is not None:
+        job = AfterDelete(archive.after_delete["handler"], tuple(archive.after_delete["columns"]))
+        deleted = (
+            part.of(expired) for part in parts if part.layout.deleted and part.layout.table == archive.swept_table
+        )
+        outbox.add(db, {name: getattr(archive, name) for name in ("policy", "sweep", "tenant")}, job, deleted)
+    now = own_time(db)
+    erased = {"erased": archive.erased + len(expired), "erased_at": now} if expired else {}
+    keep_only(db, archive.id, parts, held, held=len(held), due_at=now + RECHECK_US, **erased)
+
+
+def _held_records(db: Connection, rows: Rows, archive: Any, part: Part) -> Iterator[RecordKey]:
+    """Yield the records in which a row of ``part`` is under a legal hold."""
+    graph, table = rows.graph, part.layout.table
+    live = live_columns(db, table)
+    nodes = [node for node in graph.nodes if node.table == table]
+    if not nodes and (live or table == archive.swept_table):
+        what = f"policy {archive.policy} no longer reaches {table}, so holds on its archived rows cannot be checked"
+        raise ConfigError(
+            what, param="archive", hint=f"add {table} to the policy again until its archives have expired"
+        )
+    # Of the paths to the table, prefer those by which the rows were deleted.
+    nodes = [node for node in nodes if list(node.path[-1].columns if node.path else ()) == part.layout.link] or nodes
+    for node in nodes:
+        columns = [sa.column(column.name, column.type) for column in graph.table(table).c]
+        query = sa.text(part.as_query(db, live, [column.name for column in columns]))
+        archived = query.columns(sa.column(ROW_NUMBER), *columns).subquery("archived")
+        parameters = rows.parameters(Scope(archive.tenant, 0)) | part.parameters
+        # A hold may refer to a column that was renamed after the rows were archived.
+        unknown = set(live) - set(part.layout.columns) if set(part.layout.columns) - set(live) else set()
+        for test in _hold_tests(rows, node, archived, unknown):
+            numbers = db.scalars(sa.select(archived.c[ROW_NUMBER]).where(test), parameters)
+            yield from (part.records[number] for number in numbers)
+
+
+def _hold_tests(rows: Rows, node: Node, archived: sa.FromClause, unknown: set[str]) -> Iterator[Test]:
+    """Yield the conditions under which a hold table protects an archived row. Its own columns cannot have changed.
+
+    A source that refers to an ``unknown`` column protects the row while it has any open hold for the tenant.
+    """
+    for protection in node.protections:
+        if isinstance(protection.holds, Holds):
+            tenant = rows.conditions.tenant_of(archived, protection.tenant, fold=True)
+            unmatchable = not unknown.isdisjoint(protection.names)
+            source = replace(protection.holds, object=None) if unmatchable else protection.holds
+            yield from holds.held(rows.graph, node, replace(protection, holds=source), archived, tenant)

@@ -1,0 +1,161 @@
+"""Put archived rows back. A record is restored completely or stays in the archive, with the reason as a conflict."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Hashable
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from typing import Final
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.archive_format import (
+    keep_only,
+    load_parts,
+    records_in,
+    use_exact_text,
+)
+from redrive.cleanup.archive_report import batches, layouts, record_text, selection
+from redrive.cleanup.archive_tables import ARCHIVE
+from redrive.cleanup.batch import Result
+from redrive.cleanup.restore_batch import BatchRestore, LiveSchema
+from redrive.cleanup.tables import PARTITION, SWEEP
+from redrive.cleanup.target import LONG_MS, PATIENT_MS, Target
+from redrive.errors import Conflict
+from redrive.ledger.records import Record
+
+LISTED: Final = 100
+"""Maximum number of conflicts that a report lists."""
+STILL_EXPIRED: Final = (
+    "restored rows are still expired, so the next sweep deletes them again; "
+    "before it runs, correct or disable the policy, or place a legal hold"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreConflict(Record):
+    """A record that stays in the archive."""
+
+    tenant: str
+    key: str
+    """The key of the record's row in the swept table."""
+    table: str
+    """The table in which the conflict arose."""
+    kind: str
+    """``key_reused``, ``unique_violation``, ``parent_missing``, ``table_dropped``, ``column_dropped``,
+    ``column_added`` or ``rejected``."""
+    detail: str
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreReport(Record):
+    """The result of restoring a sweep, or of a preview."""
+
+    sweep: str
+    preview: bool
+    """Whether nothing was changed."""
+    restored: int
+    """Records that were restored. A record is a row of the swept table with the rows that were deleted with it."""
+    tenants: int
+    """The number of tenants with restored records."""
+    rows: dict[str, int]
+    """Restored rows, by table."""
+    references: int
+    """Archived references that ON DELETE SET NULL or SET DEFAULT had reset, and that were set back."""
+    references_skipped: int
+    """Archived references that were not set back, because their row was deleted or changed since."""
+    conflicted: int
+    """Records that stay in the archive."""
+    conflicts: tuple[RestoreConflict, ...]
+    """The first 100 conflicts."""
+    stopped_partitions: int = 0
+    """Unfinished partitions that were cancelled, so that they do not delete the restored rows."""
+    warning: str | None = None
+
+
+def stop_partitions(
+    target: Target, sweep: str, tenants: Collection[str] | None, policies: Collection[str], now: int
+) -> int:
+    """Cancel the unfinished partitions that could delete the restored rows, and return their number.
+
+    Waits for their running batches. Raises :class:`Conflict` if a sweep may still gain partitions.
+    """
+    running = sa.select(SWEEP.c.sweep).where(SWEEP.c.policy.in_(policies), SWEEP.c.cancelled_at.is_(None))
+    archived = sa.select(ARCHIVE.c.tenant).where(*selection(sweep, tenants), ARCHIVE.c.records > 0)
+    selected = sa.true() if tenants is None else PARTITION.c.tenant.in_(tenants)
+    affected = sa.or_(sa.and_(PARTITION.c.sweep == sweep, selected), PARTITION.c.tenant.in_(archived))
+    unfinished = PARTITION.c.sweep.in_(running), PARTITION.c.result.is_(None), affected
+    with target.writing(lock_ms=PATIENT_MS, statement_ms=LONG_MS) as db:
+        if (starting := db.scalar(running.where(SWEEP.c.admitted_at.is_(None)).limit(1))) is not None:
+            hint = f"try again when it has started, or run: redrive sweep cancel {starting} --reason TEXT"
+            raise Conflict(f"{starting} is starting, and could delete the restored rows", param="sweep", hint=hint)
+        ended = {"result": Result.CANCELLED, "ended_at": now, "problem": f"stopped by a restore of {sweep}"}
+        return db.execute(sa.update(PARTITION).where(*unfinished).values(**ended)).rowcount
+
+
+class Restore:
+    """One pass over a sweep's archive, latest batch first, with one transaction per batch.
+
+    A preview does the same work and rolls each transaction back.
+    """
+
+    def __init__(self, target: Target, sweep: str, *, preview: bool, discard_dropped_columns: bool) -> None:
+        self._target, self._sweep, self._preview = target, sweep, preview
+        self._discard_dropped_columns = discard_dropped_columns
+        self._totals, self._rows = Counter[str](), Counter[str]()
+        self._tenants: set[str] = set()
+        self._conflicts: list[RestoreConflict] = []
+        self._previewed: set[Hashable] = set()
+
+    def run(self, tenants: Collection[str] | None) -> RestoreReport:
+        """Restore the records of some tenants, or of all."""
+        with self._target.reading() as db:
+            schema = LiveSchema(db, layouts(db, self._sweep, tenants), self._discard_dropped_columns)
+        for archive in batches(self._target, self._sweep, tenants):
+            with self._transaction() as db:
+                self._restore_batch(db, schema, archive)
+        totals = self._totals
+        return RestoreReport(
+            self._sweep,
+            self._preview,
+            restored=totals["restored"],
+            tenants=len(self._tenants),
+            rows=dict(sorted(self._rows.items())),
+            references=totals["references"],
+            references_skipped=totals["resets"] - totals["references"],
+            conflicted=totals["conflicted"],
+            conflicts=tuple(self._conflicts),
+            warning=STILL_EXPIRED if totals["restored"] else None,
+        )
+
+    def _transaction(self) -> AbstractContextManager[Connection]:
+        if self._preview:
+            return self._target.trying()
+        return self._target.writing(lock_ms=PATIENT_MS, statement_ms=LONG_MS, idle_ms=LONG_MS)
+
+    def _restore_batch(self, db: Connection, schema: LiveSchema, archive: str) -> None:
+        # The lock excludes erasure and other restores.
+        header = db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.id == archive).with_for_update()).one()
+        use_exact_text(db)
+        parts = load_parts(db, archive)
+        batch = BatchRestore(db, schema, parts, self._previewed)
+        batch.run()
+        restored = set(records_in(parts)) - set(batch.conflicts)
+        if self._preview:
+            self._previewed.update(schema.referable(part.of(restored) for part in parts))
+        else:
+            changes = {"restored": header.restored + len(restored), "held": min(header.held, len(batch.conflicts))}
+            keep_only(db, archive, parts, batch.conflicts, **changes)
+        for part in parts:
+            count = len(part.of(restored).rows)
+            if not part.layout.deleted:
+                self._totals["resets"] += count
+            elif count:
+                self._rows[part.layout.table] += count
+        self._totals.update(restored=len(restored), conflicted=len(batch.conflicts), references=batch.references)
+        if restored:
+            self._tenants.add(header.tenant)
+        for key, conflict in list(batch.conflicts.items())[: LISTED - len(self._conflicts)]:
+            self._conflicts.append(RestoreConflict(header.tenant, record_text(key), *conflict))

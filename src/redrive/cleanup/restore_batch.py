@@ -1,0 +1,278 @@
+"""Restore the records of one archived batch, and find those that conflict with the current data or schema."""
+
+# ruff: noqa: S608 - names are quoted, and values are parameters
+
+from __future__ import annotations
+
+import enum
+from collections import defaultdict
+from collections.abc import Hashable, Iterable, Iterator, Sequence
+from typing import Any
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup.archive_format import (
+    ROW_NUMBER,
+    Layout,
+    LiveColumn,
+    Part,
+    RecordKey,
+    escaped,
+    identifier,
+    live_columns,
+    records_in,
+)
+from redrive.cleanup.columns import quoted
+from redrive.cleanup.references import Catalog, ForeignKey
+from redrive.cleanup.target import error_summary, in_the_way
+
+
+class ConflictKind(enum.StrEnum):
+    """The reason why a record cannot be restored."""
+
+    KEY_REUSED = "key_reused"
+    UNIQUE_VIOLATION = "unique_violation"
+    PARENT_MISSING = "parent_missing"
+    TABLE_DROPPED = "table_dropped"
+    COLUMN_DROPPED = "column_dropped"
+    COLUMN_ADDED = "column_added"
+    REJECTED = "rejected"
+
+
+class _Rejected(Exception):
+    """The database did not accept the rows of a part. The arguments are the table, conflict kind and detail."""
+
+
+class LiveSchema:
+    """The current definitions of the archived tables."""
+
+    def __init__(self, db: Connection, layouts: Iterable[Layout], discard_dropped_columns: bool) -> None:
+        self._discard_dropped_columns = discard_dropped_columns
+        self.columns: dict[str, dict[str, LiveColumn]] = {}
+        self.unique_keys: dict[str, list[tuple[str, ...]]] = {}
+        self.foreign_keys: dict[str, list[ForeignKey]] = {}
+        self._referred: dict[str, set[tuple[str, tuple[str, ...]]]] = defaultdict(set)
+        catalog, layouts = Catalog(db), list(layouts)
+        for table in {layout.table for layout in layouts}:
+            self.columns[table] = live_columns(db, table)
+            if self.columns[table]:
+                wholes = (table, *catalog.partition_of(table))
+                self.unique_keys[table] = catalog.unique_keys(table)
+                self.foreign_keys[table] = [key for key in catalog.of(table) if key.table in wholes]
+        for key in {key for layout in layouts for key in self.other_parents(layout)}:
+            for table in self.foreign_keys:
+                if catalog.overlap(table, key.to):
+                    self._referred[table].add((key.to, key.referred))
+
+    def other_parents(self, layout: Layout) -> list[ForeignKey]:
+        """Return the foreign keys of deleted rows, except the one to the parent that they were deleted with."""
+        keys = self.foreign_keys.get(layout.table, []) if layout.deleted else []
+        return [key for key in keys if set(key.columns) != set(layout.link) and set(key.columns) <= set(layout.columns)]
+
+    def referable(self, parts: Iterable[Part]) -> dict[Hashable, RecordKey]:
+        """Return the archived rows that other archived rows may refer to, each with its record."""
+        return {
+            _reference(table, columns, values): record
+            for part in parts
+            for table, columns in self._referred[part.layout.table]
+            if part.layout.deleted and set(columns) <= set(part.layout.columns)
+            for values, record in zip(part.values(columns), part.records, strict=True)
+        }
+
+    def mismatch(self, layout: Layout) -> tuple[str, str, str] | None:
+        """Return the conflict that a schema change causes for all rows with a layout, if there is one."""
+        table, live = layout.table, self.columns.get(layout.table)
+        if not live:
+            return table, ConflictKind.TABLE_DROPPED, "the table was dropped or renamed"
+        dropped = [name for name in layout.columns if name not in live]
+        if dropped and not self._discard_dropped_columns:
+            return table, ConflictKind.COLUMN_DROPPED, f"{', '.join(dropped)} was dropped or renamed"
+        added = [name for name, column in live.items() if column.required and name not in layout.columns]
+        if added and layout.deleted:
+            return table, ConflictKind.COLUMN_ADDED, f"{', '.join(added)} is NOT NULL and has no default"
+        return None
+
+
+class BatchRestore:
+    """Restores the records of one archived batch.
+
+    Queries find the usual conflicts. If the database rejects the remaining rows, bisection finds the records at fault.
+    """
+
+    def __init__(self, db: Connection, schema: LiveSchema, parts: list[Part], previewed: set[Hashable]) -> None:
+        self._db, self._schema, self._parts, self._previewed = db, schema, parts, previewed
+        self._is_postgres = db.dialect.name == "postgresql"
+        self.conflicts: dict[RecordKey, tuple[str, str, str]] = {}
+        """The table, kind and detail of each record's conflict."""
+        self.references = 0
+
+    def run(self) -> None:
+        """Restore every record that has no conflict."""
+        for part in self._parts:
+            if conflict := self._schema.mismatch(part.layout):
+                self._reject(part.records, conflict)
+        pending = [key for key in records_in(self._parts) if key not in self.conflicts]
+        while pending:  # bisection can separate a record from one that it refers to
+            self._restore(pending)
+            orphans = [key for key in pending if ConflictKind.PARENT_MISSING in self.conflicts.get(key, ())]
+            pending = orphans if len(orphans) < len(pending) else []
+            for key in pending:
+                del self.conflicts[key]
+
+    def _restore(self, records: list[RecordKey]) -> None:
+        try:
+            with self._db.begin_nested():
+                self._find_duplicates(self._parts_of(records))
+                untried = self._find_orphans(self._parts_of(records))
+                references = self._write(self._parts_of(set(records) - untried))
+                references += sum(len(part.rows) for part in self._parts_of(untried) if not part.layout.deleted)
+        except _Rejected as rejection:
+            if len(records) == 1:
+                self._reject(records, rejection.args)
+                return
+            records = [key for key in records if key not in self.conflicts]
+            for half in filter(None, (records[: len(records) // 2], records[len(records) // 2 :])):
+                self._restore(half)
+        else:
+            self.references += references
+
+    def _parts_of(self, records: Iterable[RecordKey]) -> list[Part]:
+        wanted = {key for key in records if key not in self.conflicts}
+        return [subset for part in self._parts if (subset := part.of(wanted)).rows]
+
+    def _reject(self, records: Iterable[RecordKey], conflict: tuple[str, str, str]) -> None:
+        for key in records:
+            self.conflicts.setdefault(key, conflict)
+
+    # Finding conflicts
+
+    def _find_duplicates(self, parts: Iterable[Part]) -> None:
+        for part in parts:
+            table = part.layout.table
+            for position, key in enumerate(self._schema.unique_keys[table] if part.layout.deleted else ()):
+                kind = ConflictKind.UNIQUE_VIOLATION if position else ConflictKind.KEY_REUSED
+                duplicates = self._select(part, key, _exists(table, key, key))
+                detail = f"another row has the same {', '.join(key)}"
+                self._reject((part.records[index] for index in duplicates), (table, kind, detail))
+
+    def _find_orphans(self, parts: list[Part]) -> set[RecordKey]:
+        """Reject the records that refer to a row which neither exists nor is being restored.
+
+        Returns the records that a preview cannot try, because it has already rolled back a row that they refer to.
+        """
+        archived = self._schema.referable(parts)
+        dependants: dict[RecordKey, list[tuple[RecordKey, tuple[str, str, str]]]] = defaultdict(list)
+        untried: set[RecordKey] = set()
+        for record, reference, conflict in self._missing_parents(parts):
+            if reference in archived:
+                dependants[archived[reference]].append((record, conflict))
+            elif reference in self._previewed:
+                untried.add(record)
+            else:
+                self._reject([record], conflict)
+        pending = [key for key in dependants if key in self.conflicts or key in untried]
+        while pending:
+            parent = pending.pop()
+            for record, conflict in dependants[parent]:
+                if parent in self.conflicts and record not in self.conflicts:
+                    self._reject([record], conflict)
+                    pending.append(record)
+                elif record not in untried:
+                    untried.add(record)
+                    pending.append(record)
+        return untried
+
+    def _missing_parents(self, parts: Iterable[Part]) -> Iterator[tuple[RecordKey, Hashable, tuple[str, str, str]]]:
+        for part in parts:
+            for key in self._schema.other_parents(part.layout):
+                is_set = " AND ".join(f"archived.{identifier(name)} IS NOT NULL" for name in key.columns)
+                detail = f"{', '.join(key.columns)} refers to a row of {key.to} that does not exist"
+                conflict, values = (part.layout.table, ConflictKind.PARENT_MISSING, detail), part.values(key.columns)
+                test = f"{is_set} AND NOT {_exists(key.to, key.referred, key.columns)}"
+                for index in self._select(part, key.columns, test):
+                    yield part.records[index], _reference(key.to, key.referred, values[index]), conflict
+
+    def _select(self, part: Part, columns: Sequence[str], test: str) -> Sequence[int]:
+        """Return the indexes of a part's rows that satisfy a test on ``archived``."""
+        rows = part.as_query(self._db, self._schema.columns[part.layout.table], columns)
+        return list(self._execute(part, f"SELECT {ROW_NUMBER} FROM ({rows}) AS archived WHERE {test}").scalars())
+
+    # Writing
+
+    def _write(self, parts: list[Part]) -> int:
+        """Undo the batch's statements in reverse order. Returns the number of references that were set back."""
+        references = 0
+        if self._is_postgres:
+            self._db.exec_driver_sql("SET CONSTRAINTS ALL DEFERRED")
+        for part in reversed(parts):
+            if part.layout.deleted:
+                self._insert(part)
+            else:
+                references += self._relink(part)
+        if self._is_postgres and parts:  # report deferred violations here, instead of failing the commit
+            self._execute(parts[-1], "SET CONSTRAINTS ALL IMMEDIATE")
+        return references
+
+    def _insert(self, part: Part) -> None:
+        table, live = part.layout.table, self._schema.columns[part.layout.table]
+        columns = [name for name in part.layout.columns if name in live and not live[name].generated]
+        names = ", ".join(map(identifier, columns))
+        # OR ABORT overrides a table's ON CONFLICT REPLACE, which would delete the live row.
+        into = f"INTO {escaped(quoted(table))} ({names})"
+        insert = f"INSERT {into} OVERRIDING SYSTEM VALUE" if self._is_postgres else f"INSERT OR ABORT {into}"
+        rows = f"SELECT {names} FROM ({part.as_query(self._db, live, columns)}) AS archived"
+        if self._execute(part, f"{insert} {rows}").rowcount < len(part.rows):
+            raise _Rejected(table, ConflictKind.REJECTED, "a trigger or rule skipped the row")
+
+    def _relink(self, part: Part) -> int:
+        """Set references back, unless the application has changed them since they were reset."""
+        layout, live = part.layout, self._schema.columns[part.layout.table]
+        if not set(layout.columns) <= set(live):
+            return 0
+        tests = [f"live.{name} = archived.{name}" for name in map(identifier, layout.row_key or ())]
+        for column in layout.link:
+            name, default = identifier(column), escaped(live[column].default or "NULL")
+            tests.append(f"(live.{name} IS NULL OR live.{name} IN (archived.{name}, ({default})))")
+        assignments = ", ".join(f"{name} = archived.{name}" for name in map(identifier, layout.link))
+        update = f"{'UPDATE' if self._is_postgres else 'UPDATE OR ABORT'} {escaped(quoted(layout.table))} AS live"
+        rows = part.as_query(self._db, live, layout.columns)
+        sql = f"{update} SET {assignments} FROM ({rows}) AS archived WHERE {' AND '.join(tests)}"
+        return self._execute(part, sql).rowcount
+
+    def _execute(self, part: Part, sql: str) -> sa.CursorResult[Any]:
+        try:
+            return self._db.execute(sa.text(sql), part.parameters)
+        except sa.exc.DBAPIError as exc:
+            if (reason := _rejection(exc)) is None:
+                raise
+            raise _Rejected(part.layout.table, *reason) from exc
+
+
+def _exists(table: str, columns: Sequence[str], archived: Sequence[str]) -> str:
+    pairs = zip(map(identifier, columns), map(identifier, archived), strict=True)
+    tests = " AND ".join(f"live.{own} = archived.{other}" for own, other in pairs)
+    return f"EXISTS (SELECT 1 FROM {escaped(quoted(table))} AS live WHERE {tests})"
+
+
+def _reference(table: str, columns: tuple[str, ...], values: Sequence[Any]) -> Hashable:
+    """Identify a referenced row. Case and type are ignored, as a foreign key's collation or affinity may do."""
+    return table, columns, *(str(value).casefold() for value in values)
+
+
+def _rejection(exc: sa.exc.DBAPIError) -> tuple[str, str] | None:
+    """Return the kind and detail of an error that the rows caused, or None for another error, such as a timeout.
+
+    PostgreSQL's messages are omitted because they may contain row data.
+    """
+    original: Any = exc.orig
+    state = getattr(original, "sqlstate", None)
+    if state is None:
+        if not isinstance(exc, sa.exc.IntegrityError):
+            return None
+        return ConflictKind.UNIQUE_VIOLATION if "UNIQUE" in str(original) else ConflictKind.REJECTED, str(original)
+    if in_the_way(exc) or state[:2] not in ("22", "23", "P0"):  # data, constraint and PL/pgSQL errors
+        return None
+    kind = {"23505": ConflictKind.UNIQUE_VIOLATION, "23503": ConflictKind.PARENT_MISSING}.get(state)
+    constraint = original.diag.constraint_name
+    return kind or ConflictKind.REJECTED, f"violates {constraint}" if constraint else error_summary(exc)

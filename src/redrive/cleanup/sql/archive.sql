@@ -1,0 +1,19 @@
+-- Statements for archiving and restoring rows.
+
+-- name: archive_columns (postgres)
+-- Each column's name, type, whether it is generated, whether an INSERT must set it, and its default. The type has no
+-- length, because a cast would truncate a value that no longer fits.
+SELECT attname, format_type(atttypid, -1), attgenerated <> '',
+    attnotnull AND NOT atthasdef AND attidentity = '', pg_get_expr(adbin, adrelid)
+FROM pg_attribute LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
+WHERE attrelid = to_regclass(:name) AND attnum > 0 AND NOT attisdropped
+ORDER BY attnum
+
+-- name: archive_columns (sqlite)
+SELECT name, '', hidden > 1, "notnull" AND dflt_value IS NULL AND hidden = 0, dflt_value
+FROM pragma_table_xinfo(:name) WHERE hidden <> 1 ORDER BY cid
+
+-- name: exact_text (postgres)
+-- Make the text form of values exact, whatever the role's settings are.
+SELECT set_config('extra_float_digits', '3', true), set_config('intervalstyle', 'postgres', true),
+    set_config('bytea_output', 'hex', true)

@@ -1,0 +1,64 @@
+"""The workers' periodic task that erases expired archives and relays ``after_delete`` jobs."""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Mapping
+from typing import Final
+
+import sqlalchemy as sa
+
+from redrive.cleanup.archive_tables import are_installed
+from redrive.cleanup.erasure import erase_next
+from redrive.cleanup.outbox import JobQueue, relay_next
+from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.target import Target, Targets, error_summary
+from redrive.errors import RedriveError
+
+WARN_S: Final = 600.0
+"""Minimum interval between identical warnings."""
+_log = logging.getLogger("redrive.cleanup")
+
+
+class Upkeep:
+    """Looks after the archives and outboxes of all policies, including those that no longer set these options."""
+
+    def __init__(self, policies: Mapping[str, RetentionPolicy], targets: Targets, queue: JobQueue) -> None:
+        self._policies, self._targets, self._queue = policies, targets, queue
+        self._warned_at: dict[tuple[str, str], float] = {}
+
+    def run(self, stop: threading.Event) -> bool:
+        """Do all the work that is due, and return whether there was any. Blocks.
+
+        Policies take turns, and an error in one is logged without stopping the others.
+        """
+        active, worked = [policy for policy in self._policies.values() if self._try(policy, self._is_needed)], False
+        while active and not stop.is_set():
+            active = [policy for policy in active if self._try(policy, self._step)]
+            worked = worked or bool(active)
+        return worked
+
+    def _is_needed(self, target: Target, policy: RetentionPolicy) -> bool:
+        if policy.after_delete is not None and policy.after_delete.handler not in self._queue.handlers():
+            self._warn(policy, f"this worker has no handler {policy.after_delete.handler}")
+        with target.reading() as db:
+            return are_installed(db)
+
+    def _step(self, target: Target, policy: RetentionPolicy) -> bool:
+        return relay_next(target, [policy.name], self._queue) or erase_next(target, policy)
+
+    def _try(self, policy: RetentionPolicy, step: Callable[[Target, RetentionPolicy], bool]) -> bool:
+        try:
+            return step(self._targets.of(policy), policy)
+        except sa.exc.DBAPIError as exc:
+            self._warn(policy, error_summary(exc))
+        except RedriveError as exc:
+            self._warn(policy, exc.message if exc.hint is None else f"{exc.message}; {exc.hint}")
+        return False
+
+    def _warn(self, policy: RetentionPolicy, problem: str) -> None:
+        if time.monotonic() - self._warned_at.get((policy.name, problem), -WARN_S) >= WARN_S:
+            self._warned_at[policy.name, problem] = time.monotonic()
+            _log.warning("expired archives or after_delete jobs of %s may be delayed: %s", policy.name, problem)

@@ -1,0 +1,112 @@
+"""``sweep restore`` and ``sweep export``, and the output that describes a sweep's archive."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from redrive.cli.command import WhyNot, Yes, check_reason
+from redrive.cli.output import Cell, Output, plural, utc
+from redrive.cli.session import Session
+from redrive.ledger.times import span
+
+if TYPE_CHECKING:
+    from redrive.cleanup.archive_report import ArchiveView
+    from redrive.cleanup.impact import Impact
+    from redrive.cleanup.restore import RestoreReport
+
+Sweep = Annotated[str, typer.Argument(help="Sweep ID, such as notes:2026-08-21T02:00Z", metavar="SWEEP")]
+Tenant = Annotated[str | None, typer.Option("--tenant", help="Include only this tenant's rows", metavar="TENANT")]
+DiscardDropped = Annotated[
+    bool,
+    typer.Option("--discard-dropped-columns", help="Restore rows without the values of columns that no longer exist"),
+]
+CONFLICTED = 5
+"""The exit status if a restore leaves records in the archive."""
+
+
+def restore(
+    session: Session,
+    sweep: Sweep,
+    tenant: Tenant = None,
+    reason: WhyNot = None,
+    yes: Yes = False,
+    discard_dropped_columns: DiscardDropped = False,
+) -> int | None:
+    """Put back the rows that a sweep archived. Without --reason, only shows a preview.
+
+    Exits with 5 if conflicts keep some records in the archive. Safe to repeat.
+
+    Example: redrive sweep restore notes:2026-08-21T02:00Z --tenant acme --reason "wrong retention period"
+    """
+    out, sweeps = session.out, session.backend(handlers=True).sweeps
+    if reason is not None:
+        check_reason(reason)
+    if reason is None or not yes:
+        report = sweeps.preview_restore(sweep, tenant=tenant, discard_dropped_columns=discard_dropped_columns)
+        if out.is_table or reason is None:
+            _print_report(out, report)
+        if reason is None:
+            if out.is_table and report.restored:
+                out.note("preview only; pass --reason to restore the rows")
+            return 0
+        out.confirm(f"restore {plural(report.restored, 'record')} of {plural(report.tenants, 'tenant')}?", yes=yes)
+    report = sweeps.restore(
+        sweep, reason=reason, tenant=tenant, discard_dropped_columns=discard_dropped_columns, actor=session.actor
+    )
+    _print_report(out, report)
+    return CONFLICTED if report.conflicted else 0
+
+
+def export(session: Session, sweep: Sweep, tenant: Tenant = None, reason: WhyNot = None) -> int | None:
+    """Write the rows in a sweep's archive to stdout as JSON Lines. Recorded in the audit log."""
+    rows = session.app(handlers=True).sweeps.export(sweep, tenant=tenant, reason=reason, actor=session.actor)
+    if session.out.is_table:
+        for row in rows:
+            session.out.raw(json.dumps(row))
+    else:
+        session.out.records(rows)
+    return 0
+
+
+def _print_report(out: Output, report: RestoreReport) -> None:
+    if not out.is_table:
+        out.document(report.as_dict())
+        return
+    if report.rows:
+        out.table(["TABLE", "ROWS"], [[table, f"{count:,}"] for table, count in report.rows.items()], right=["ROWS"])
+    if report.conflicts:
+        conflicts: list[list[Cell]] = [
+            [conflict.tenant, conflict.key, conflict.table, conflict.kind, conflict.detail]
+            for conflict in report.conflicts
+        ]
+        out.table(["TENANT", "RECORD", "TABLE", "CONFLICT", "DETAIL"], conflicts)
+    out.line(
+        f"{'would restore' if report.preview else 'restored'} {plural(report.restored, 'record')} of "
+        f"{plural(report.tenants, 'tenant')}; conflicts keep {report.conflicted:,} in the archive"
+    )
+    if report.references or report.references_skipped:
+        out.line(f"references: {report.references:,} set back, {report.references_skipped:,} changed or deleted since")
+    if any(conflict.kind == "column_dropped" for conflict in report.conflicts):
+        out.line("add the dropped columns again, or pass --discard-dropped-columns to restore without them")
+    if report.stopped_partitions:
+        out.line(f"cancelled {plural(report.stopped_partitions, 'partition')} that could have deleted the rows again")
+    if report.warning:
+        out.warn(report.warning)
+
+
+def print_undo_period(session: Session, impact: Impact) -> None:
+    """Print when the rows that a sweep deletes now would be finally erased."""
+    if impact.archive_us is not None:
+        session.out.line(
+            f"deleted rows can be restored for {span(impact.archive_us)}; rows deleted now are finally erased at "
+            f"{utc(session.now() + impact.archive_us)}, unless a legal hold keeps them"
+        )
+
+
+def print_archive(out: Output, archive: ArchiveView | None) -> None:
+    """Print the state of a sweep's archive and outbox."""
+    for line in archive.describe() if archive is not None else ():
+        out.line(line)
