@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -462,7 +463,9 @@ class Sweeps:
             return self._view(db, row_of(db, sweep))
 
     def _view(self, db: sa.Connection, row: Any) -> SweepView:
-        found = replace(view(db, row), archive=archive_report.summary(db, row.sweep))
+        found = view(db, row)
+        if {"archive", "after_delete"} & set(re.split("[ ;]", row.subject)):  # otherwise the role may lack access
+            found = replace(found, archive=archive_report.summary(db, row.sweep))
         if found.ended_at is not None or row.cancelled_at is not None:
             return found
         return replace(found, problem=evidence.broken(db, found.id, self._standing) or found.problem)

@@ -12,7 +12,7 @@ import sqlalchemy as sa
 
 from redrive.cleanup.archive_tables import are_installed
 from redrive.cleanup.erasure import erase_next
-from redrive.cleanup.outbox import JobQueue, relay_next
+from redrive.cleanup.outbox_relay import JobQueue, relay_next
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.target import Target, Targets, error_summary
 from redrive.errors import RedriveError

@@ -1,0 +1,58 @@
+"""Relay ``after_delete`` jobs from the outbox of a swept database to the ledger."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection, Sequence
+from typing import Any, NamedTuple
+
+import sqlalchemy as sa
+
+from redrive.cleanup.admission import Partition
+from redrive.cleanup.archive_tables import OUTBOX, claim, next_due
+from redrive.cleanup.target import Target
+from redrive.errors import RedriveError
+
+_log = logging.getLogger("redrive.cleanup")
+
+
+class JobQueue(NamedTuple):
+    """The application's side of the relay."""
+
+    handlers: Callable[[], Collection[str]]
+    """Returns the names of the registered handlers."""
+    prepare: Callable[[str, Any, str, str], Any]
+    """Validates a job, given its handler, payload, idempotency key and tenant."""
+    accept: Callable[[Sequence[Any]], object]
+    """Enqueues prepared jobs idempotently."""
+
+
+def relay_next(target: Target, policies: Collection[str], queue: JobQueue) -> bool:
+    """Enqueue the jobs of one outbox entry whose handler is registered. Returns whether there was such an entry.
+
+    A job that the ledger would reject stays in the outbox, without delaying the others.
+    """
+    runnable = OUTBOX.c.handler.in_(list(queue.handlers()))
+    with target.reading() as db:
+        if db.scalar(next_due(db, OUTBOX, policies, runnable)) is None:
+            return False
+    with target.writing() as db:
+        entry = claim(db, OUTBOX, policies, runnable)
+    if entry is None:
+        return False
+    tenant = Partition(entry.policy, entry.sweep, 0, 0, entry.tenant).label
+    jobs, rejected, problem = [], {}, ""
+    for key, payload in entry.payloads.items():
+        try:
+            jobs.append(queue.prepare(entry.handler, payload, key, tenant))
+        except RedriveError as exc:
+            rejected[key], problem = payload, exc.message
+    if jobs:
+        queue.accept(jobs)
+    with target.writing() as db:
+        if rejected:
+            _log.warning("%s: %d after_delete jobs stay in the outbox: %s", entry.sweep, len(rejected), problem)
+            db.execute(sa.update(OUTBOX).where(OUTBOX.c.id == entry.id).values(payloads=rejected, jobs=len(rejected)))
+        else:
+            db.execute(sa.delete(OUTBOX).where(OUTBOX.c.id == entry.id))
+    return True
