@@ -54,6 +54,7 @@ def record_jobs(app: Redrive) -> list[tuple[str, int, str]]:
     return jobs
 
 
+@pytest.mark.full_except("sqlite")
 def test_a_worker_erases_the_archive_even_after_the_policy_drops_the_option(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2)
@@ -73,6 +74,8 @@ def test_a_worker_erases_the_archive_even_after_the_policy_drops_the_option(swep
     assert swept.count("redrive_archive_part") == 0
 
 
+@pytest.mark.promise("sweep-archive-holds")
+@pytest.mark.full_except("sqlite")
 def test_holds_placed_since_keep_whole_records_until_their_release(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2, 3, 4)
@@ -132,6 +135,7 @@ def test_nothing_is_erased_while_holds_cannot_be_read(swept: Swept, caplog: pyte
     assert [record.levelname for record in caplog.records if record.name == "redrive.cleanup"] == ["WARNING"]
 
 
+@pytest.mark.promise("sweep-archive-holds")
 def test_an_uncommitted_hold_wins_the_race_with_erasure(swept_postgres: Swept) -> None:
     swept = swept_postgres
     swept.make()
@@ -153,6 +157,8 @@ def test_an_uncommitted_hold_wins_the_race_with_erasure(swept_postgres: Swept) -
         assert archived(app, sweep) == {("note", 1)}
 
 
+@pytest.mark.promise("sweep-after-delete")
+@pytest.mark.full_except("postgres")
 def test_jobs_are_enqueued_once_if_and_only_if_the_deletion_commits(swept: Swept, monkeypatch: Any) -> None:
     add_files(swept)
     with application(swept, notes=PLAIN | AFTER_DELETE) as app:
@@ -187,6 +193,7 @@ def test_jobs_are_enqueued_once_if_and_only_if_the_deletion_commits(swept: Swept
     assert (swept.count("redrive_outbox"), swept.count("redrive_archive_part")) == (0, 0)
 
 
+@pytest.mark.full_except("sqlite")
 def test_jobs_wait_for_the_undo_period_and_skip_restored_and_held_rows(swept: Swept) -> None:
     add_files(swept)
     with application(swept, notes=ARCHIVED | AFTER_DELETE) as app:

@@ -112,6 +112,7 @@ def test_every_column_type_is_restored_exactly(swept: Swept, table: str) -> None
         assert swept.count("redrive_archive_part") == 0
 
 
+@pytest.mark.promise("sweep-restore")
 def test_children_trees_and_reset_references_are_restored(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2, 3, 4, 5)
@@ -182,6 +183,7 @@ def test_a_conflict_keeps_its_whole_record_in_the_archive(swept: Swept, deferral
     assert contents(swept) == before
 
 
+@pytest.mark.full_except("sqlite")
 def test_schema_changes_are_reported_and_no_column_is_missed(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2)
@@ -226,6 +228,18 @@ def test_a_reference_that_the_application_changed_is_left_alone(swept: Swept) ->
         assert ["keyless" in finding.what for finding in app.sweeps.check() if finding.stops] == [True]
 
 
+@pytest.mark.full
+def test_no_row_is_lost_to_a_cascade_that_is_newer_than_the_cached_schema(swept: Swept) -> None:
+    swept.make()
+    add_notes(swept, 1)
+    with application(swept, notes=ARCHIVED) as app:
+        sweep = app.sweeps.run("notes", AT).id
+        add_lines(swept, 1)
+        with pytest.raises(ConfigError):
+            run_batch(app, sweep, "acme", 10)
+    assert swept.notes("line") == [10]
+
+
 @pytest.mark.full_except("sqlite")
 def test_a_row_that_a_trigger_keeps_is_not_archived(swept: Swept) -> None:
     swept.make()
@@ -253,6 +267,7 @@ def run_batch(app: Redrive, sweep: str, tenant: str, size: int) -> Any:
         return take(db, rows, policy, delivery, 0, size, app.ledger.estimate)
 
 
+@pytest.mark.full_except("sqlite")
 def test_restoring_a_tenant_stops_its_running_sweep_and_is_audited(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2, 3)

@@ -15,7 +15,7 @@ from sqlalchemy.dialects.postgresql import array
 from sqlalchemy.sql.elements import quoted_name
 
 from redrive.cleanup import outbox
-from redrive.cleanup.archive_format import Layout, Part, Row, dump_rows, live_columns, use_exact_text
+from redrive.cleanup.archive_format import Layout, Part, Row, dump_rows, live_columns, query_catalog, use_exact_text
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
 from redrive.cleanup.columns import TEXT
 from redrive.cleanup.graph import Link, Node, TenantPath
@@ -77,10 +77,18 @@ class Archiver:
         if self._policy.archive_us is None:
             outbox.add(self._db, self._origin, self._job(), self._job_rows.values())
             return
+        self._check_dependent_tables()
         expires_at = own_time(self._db) + self._policy.archive_us
         job = self._policy.after_delete and asdict(self._job())
         batch = {"id": self._id, "swept_table": self._graph.root.table, "records": records, "after_delete": job}
         self._db.execute(sa.insert(ARCHIVE), {**batch, **self._origin, "expires_at": expires_at, "due_at": expires_at})
+
+    def _check_dependent_tables(self) -> None:
+        """Raise :class:`ConfigError` if the deletions may have reached a table that is newer than the graph."""
+        for table in dict.fromkeys(node.table for node in self._graph.nodes):
+            for dependent in set(query_catalog(self._db, "dependent_tables", table).scalars()) - set(self._graph.types):
+                what = f"{dependent} has a new foreign key to {table}; the batch is retried so that it is archived too"
+                raise ConfigError(what, param="archive", hint="workers notice schema changes within a minute")
 
     def _job(self) -> AfterDelete:
         job = self._policy.after_delete

@@ -121,11 +121,16 @@ class Part:
         return {"rows": dump_rows(self.rows)}
 
 
-def live_columns(db: Connection, table: str) -> dict[str, LiveColumn]:
-    """Read a table's columns from the catalog. Returns none if the table does not exist."""
+def query_catalog(db: Connection, query: str, table: str) -> sa.CursorResult[Any]:
+    """Run one of the named statements that describe a table."""
     dialect = dialect_of(db)
     name = quoted(table) if dialect == "postgres" else split_name(table)[1]
-    columns = db.execute(statement("archive_columns", dialect), {"name": name})
+    return db.execute(statement(query, dialect), {"name": name})
+
+
+def live_columns(db: Connection, table: str) -> dict[str, LiveColumn]:
+    """Read a table's columns from the catalog. Returns none if the table does not exist."""
+    columns = query_catalog(db, "archive_columns", table)
     return {column: LiveColumn(*definition) for column, *definition in columns}
 
 

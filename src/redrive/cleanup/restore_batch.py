@@ -114,32 +114,34 @@ class BatchRestore:
                 self._reject(part.records, conflict)
         pending = [key for key in records_in(self._parts) if key not in self.conflicts]
         while pending:  # bisection can separate a record from one that it refers to
-            self._restore(pending)
+            self._restore(pending, self._parts)
             orphans = [key for key in pending if ConflictKind.PARENT_MISSING in self.conflicts.get(key, ())]
             pending = orphans if len(orphans) < len(pending) else []
             for key in pending:
                 del self.conflicts[key]
 
-    def _restore(self, records: list[RecordKey]) -> None:
+    def _restore(self, records: list[RecordKey], parts: list[Part]) -> None:
+        parts = self._narrowed(parts, records)
         try:
             with self._db.begin_nested():
-                self._find_duplicates(self._parts_of(records))
-                untried = self._find_orphans(self._parts_of(records))
-                references = self._write(self._parts_of(set(records) - untried))
-                references += sum(len(part.rows) for part in self._parts_of(untried) if not part.layout.deleted)
+                self._find_duplicates(parts)
+                untried = self._find_orphans(self._narrowed(parts, records))
+                references = self._write(self._narrowed(parts, set(records) - untried))
+                references += sum(len(part.rows) for part in self._narrowed(parts, untried) if not part.layout.deleted)
         except _Rejected as rejection:
             if len(records) == 1:
                 self._reject(records, rejection.args)
                 return
             records = [key for key in records if key not in self.conflicts]
             for half in filter(None, (records[: len(records) // 2], records[len(records) // 2 :])):
-                self._restore(half)
+                self._restore(half, parts)
         else:
             self.references += references
 
-    def _parts_of(self, records: Iterable[RecordKey]) -> list[Part]:
+    def _narrowed(self, parts: list[Part], records: Iterable[RecordKey]) -> list[Part]:
+        """Return the parts with only the rows of those ``records`` that have no conflict."""
         wanted = {key for key in records if key not in self.conflicts}
-        return [subset for part in self._parts if (subset := part.of(wanted)).rows]
+        return [subset for part in parts if (subset := part.of(wanted)).rows]
 
     def _reject(self, records: Iterable[RecordKey], conflict: tuple[str, str, str]) -> None:
         for key in records:
