@@ -131,7 +131,7 @@ def query_catalog(db: Connection, query: str, table: str) -> sa.CursorResult[Any
 def live_columns(db: Connection, table: str) -> dict[str, LiveColumn]:
     """Read a table's columns from the catalog. Returns none if the table does not exist."""
     columns = query_catalog(db, "archive_columns", table)
-    return {column: LiveColumn(*definition) for column, *definition in columns}
+    return {column[0]: LiveColumn._make(column[1:]) for column in columns}
 
 
 def use_exact_text(db: Connection) -> None:
