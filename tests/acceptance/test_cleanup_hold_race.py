@@ -60,8 +60,8 @@ HOLDS = {
 }
 
 
-def place_holds(shop: Shop, stop: threading.Event) -> dict[int, str]:
-    """Hold notes just ahead of the sweep. Return the notes that existed when their hold was placed.
+def place_holds(shop: Shop, kinds: dict[str, str], table: str, stop: threading.Event) -> dict[int, str]:
+    """Hold notes just ahead of the sweep. Return the notes that still had a row in ``table`` when they were held.
 
     Holds are placed one at a time, so a batch that waits for one kind cannot hide that it ignores another.
     """
@@ -75,12 +75,12 @@ def place_holds(shop: Shop, stop: threading.Event) -> dict[int, str]:
         note = position - chance.randrange(1, 2 * BATCH, 2)
         if note in tried:
             continue
-        last, kind = position, list(HOLDS)[len(held) % len(HOLDS)]
+        last, kind = position, list(kinds)[len(held) % len(kinds)]
         tried.add(note)
         try:
             with shop.engine.begin() as db:
-                db.execute(sa.text(HOLDS[kind]), {"id": note})
-                if db.scalar(sa.text("SELECT count(*) FROM page WHERE id = :id"), {"id": note}):
+                db.execute(sa.text(kinds[kind]), {"id": note})
+                if db.scalar(sa.text(f"SELECT count(*) FROM {table} WHERE id = :id"), {"id": note}):
                     held[note] = kind
                     stop.wait(chance.uniform(0, 0.1))  # Let a batch reach the uncommitted hold.
         except sa.exc.IntegrityError:
@@ -89,11 +89,11 @@ def place_holds(shop: Shop, stop: threading.Event) -> dict[int, str]:
 
 
 @contextmanager
-def racing_holds(shop: Shop) -> Iterator[dict[int, str]]:
+def racing_holds(shop: Shop, kinds: dict[str, str], table: str) -> Iterator[dict[int, str]]:
     """Run ``place_holds`` in a thread. The yielded dictionary is filled on exit."""
     stop, held = threading.Event(), dict[int, str]()
     with ThreadPoolExecutor(1) as pool:
-        placing = pool.submit(place_holds, shop, stop)
+        placing = pool.submit(place_holds, shop, kinds, table, stop)
         try:
             yield held
         finally:
@@ -113,6 +113,22 @@ def kill_worker_mid_sweep(shop: Shop) -> None:
     assert [row.result for row in shop.rows("redrive_partition")] == [None]
 
 
+def sweep_with_racing_holds(shop: Shop, kinds: dict[str, str], table: str, kills: int) -> dict[int, str]:
+    """Run a sweep while holds are placed and workers are killed. Check that held notes survive, and return them."""
+    ok("retention", "install")
+    ok("sweep", "run", "notes", "--at", AT)
+
+    with racing_holds(shop, kinds, table) as held:
+        for _ in range(kills):
+            kill_worker_mid_sweep(shop)
+        assert finished(spawn("worker", "--until-idle", cwd=shop.folder), 600).code == 0
+
+    assert {held[note] for note in held.keys() - shop.notes()} == set(), "these kinds of hold were ignored"
+    assert set(held.values()) == set(kinds)
+    ok("sweep", "verify", SWEEP)
+    return held
+
+
 @pytest.mark.promise("sweep-never-overtakes-a-hold")
 @pytest.mark.parametrize(("notes", "kills"), [(800, 1), pytest.param(8000, 4, marks=pytest.mark.full)])
 @pytest.mark.full_except("postgres-800-1")
@@ -120,17 +136,51 @@ def test_holds_at_any_depth_survive_a_race_with_killed_workers(shop: Shop, notes
     shop.add("acme", 200, notes)
     shop.do(*SCHEMA)
     shop.settings(POLICY)
-    ok("retention", "install")
-    ok("sweep", "run", "notes", "--at", AT)
-
-    with racing_holds(shop) as held:
-        for _ in range(kills):
-            kill_worker_mid_sweep(shop)
-        assert finished(spawn("worker", "--until-idle", cwd=shop.folder), 600).code == 0
-
-    assert {held[note] for note in held.keys() - shop.notes()} == set(), "these kinds of hold were ignored"
-    assert set(held.values()) == set(HOLDS)
+    held = sweep_with_racing_holds(shop, HOLDS, "page", kills)
     for table in ("note", "reply", "file", "page"):
         assert {row.id for row in shop.rows(table) if row.id > 0} == set(held), table
     assert sum(receipt.deleted for receipt in shop.rows("redrive_receipt")) == notes - len(held)
-    ok("sweep", "verify", SWEEP)
+
+
+TICKETS = f"""
+[cleanup.tickets]
+table = "ticket"
+tenant = "tenant_id"
+age = "created_at"
+keep = "10y"
+holds = [{{ column = "on_hold" }}, {{ table = "legal_hold", object = "note_id", tenant = "tenant_id" }}]
+children = [{{ table = "note", column = "ticket_id" }}]
+
+[cleanup.notes]
+table = "note"
+tenant = "tenant_id"
+age = "created_at"
+keep = "180d"
+batch = {BATCH}
+holds = false
+"""
+TICKET_SCHEMA = (
+    "CREATE TABLE ticket (id INTEGER PRIMARY KEY, tenant_id TEXT NOT NULL, created_at TIMESTAMP, on_hold BOOLEAN)",
+    "ALTER TABLE note ADD COLUMN ticket_id INTEGER REFERENCES ticket",
+    "CREATE INDEX ticket_age ON ticket (tenant_id, created_at, id)",
+    "CREATE INDEX note_ticket ON note (ticket_id)",
+    # Each note belongs to the ticket with the same ID.
+    "INSERT INTO ticket SELECT id, tenant_id, created_at, FALSE FROM note",
+    "UPDATE note SET ticket_id = id",
+)
+TICKET_HOLDS = {
+    "flag on the parent": "UPDATE ticket SET on_hold = TRUE WHERE id = :id",
+    "case on the parent": "INSERT INTO legal_hold (tenant_id, note_id) VALUES ('acme', :id)",
+}
+
+
+@pytest.mark.promise("sweep-never-overtakes-a-hold")
+@pytest.mark.parametrize(("notes", "kills"), [(800, 1), pytest.param(8000, 4, marks=pytest.mark.full)])
+@pytest.mark.full_except("postgres-800-1")
+def test_holds_on_a_parent_survive_a_race_with_the_childs_own_policy(shop: Shop, notes: int, kills: int) -> None:
+    shop.add("acme", 200, notes)
+    shop.do(*TICKET_SCHEMA)
+    shop.settings(TICKETS)
+    held = sweep_with_racing_holds(shop, TICKET_HOLDS, "note", kills)
+    assert shop.notes() == set(held)
+    assert sum(receipt.deleted for receipt in shop.rows("redrive_receipt")) == notes - len(held)

@@ -255,7 +255,8 @@ def test_nothing_goes_where_placing_a_hold_would_not_wait(database: str, tmp_pat
 
 @pytest.mark.promise("retention-check")
 @pytest.mark.full
-def test_the_live_schema_is_looked_at_first(shop: Shop) -> None:
+def test_the_live_schema_is_looked_at_first(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("redrive.cleanup.indexes.SMALL", 0)
     assert "no problems found" in ok("retention", "check").out
     shop.do(
         "DROP INDEX note_age",
@@ -271,7 +272,7 @@ def test_the_live_schema_is_looked_at_first(shop: Shop) -> None:
         assert mentions(text, table, "no index", columns, at_start=True)
     refused = run("sweep", "run", "notes")
     assert (refused.code, "note has no index" in refused.err) == (2, True)
-    shop.do(*commands, "DROP TABLE line")
+    shop.do(*(command.replace(" CONCURRENTLY", "") for command in commands), "DROP TABLE line")
     assert "no problems found" in ok("retention", "check").out
 
 

@@ -48,6 +48,7 @@ AT_THE_LEDGER: Final = {
     "queue setup": ("orders",),
     "token revoke": ("tok_x",),
     "retention install": (),
+    "retention uninstall": (),
     "retention suggest": ("note",),
 }
 

@@ -12,7 +12,6 @@ from tests.acceptance.cli_rig import ok, run
 
 from redrive import Redrive
 from redrive.api import Api
-from redrive.cleanup.archive_tables import OPTIONAL
 from redrive.console.server import Server
 from redrive.domain.actor import Role
 
@@ -28,7 +27,6 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
         shop.add(tenant, 200, 2)
     ok("init")
     ok("retention", "install")
-    OPTIONAL.create_all(shop.engine)
     ok("sweep", "run", "notes", "--at", AT)
     work()
     yield shop

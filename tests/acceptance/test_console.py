@@ -1231,9 +1231,9 @@ def test_failed_sweep_is_not_shown_as_running(tmp_path: Path) -> None:
         ops = TestClient(Console(app), headers=OWN)
         ops.post("/sign-in", data={"token": app.tokens.create("ada", Role.VIEWER)[0]})
         page, one = text(ops, "/sweeps"), text(ops, f"/sweeps/{SWEEP}")
-    assert f"{SWEEP} partly failed Northgate: has_lines" in page
-    assert f"partly failed {SWEEP} 1 of 2 2 1" in page
-    assert "Held Retention extended Failed Remaining Hold version Duration northgate dead 3 · · · 3 3" in one
+    assert f"{SWEEP} partly failed Northgate: 1 row of note" in page
+    assert f"partly failed {SWEEP} 1 of 2 4 1" in page
+    assert "Held Retention extended Failed Remaining Hold version Duration northgate dead 3 2 · · 1 1" in one
     assert re.search(r"kept for 180 d; version \w+", one)
 
 

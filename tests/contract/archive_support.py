@@ -4,26 +4,15 @@ from __future__ import annotations
 
 import threading
 from collections import Counter
-from collections.abc import Iterator
-from contextlib import contextmanager
 from datetime import UTC, datetime
-from typing import Any
 
 import sqlalchemy as sa
 from tests.contract.swept_support import HOLDS, POLICY, Swept
 
 from redrive import Redrive
-from redrive.cleanup.archive_tables import OPTIONAL
 
 AT = datetime(2026, 8, 21, 2, tzinfo=UTC)
 ARCHIVED = {**POLICY, "holds": HOLDS, "archive": "30d"}
-
-
-@contextmanager
-def application(swept: Swept, **policies: dict[str, Any]) -> Iterator[Redrive]:
-    with swept.app(**policies) as app:
-        OPTIONAL.create_all(swept.engine)
-        yield app
 
 
 def add_notes(swept: Swept, *ids: int, tenant: str = "acme") -> None:

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import sqlalchemy as sa
-from tests.contract.archive_support import ARCHIVED, AT, add_notes, application, end_undo_period, run_sweep
+from tests.contract.archive_support import ARCHIVED, AT, add_notes, end_undo_period, run_sweep
 from tests.contract.swept_support import Swept
 
 from redrive.runtime import periodic
@@ -23,7 +23,7 @@ def test_a_batch_that_waits_for_an_update_sees_its_hold_and_archives_its_values(
     swept.make()
     add_notes(swept, 1, 2)
     swept.do("ALTER TABLE note ADD COLUMN frozen BOOLEAN, ADD COLUMN body TEXT")
-    with application(swept, notes={**ARCHIVED, "holds": {"column": "frozen"}}) as app, ThreadPoolExecutor(1) as pool:
+    with swept.app(notes={**ARCHIVED, "holds": {"column": "frozen"}}) as app, ThreadPoolExecutor(1) as pool:
         sweep = app.sweeps.run("notes", AT).id
         with swept.engine.begin() as db:
             db.exec_driver_sql("UPDATE note SET frozen = id = 1, body = 'latest'")
@@ -40,7 +40,7 @@ def test_a_running_worker_erases_archives_without_a_schedule(swept: Swept, monke
     monkeypatch.setattr(periodic, "ARCHIVES_S", 0.05)
     swept.make()
     add_notes(swept, 1)
-    with application(swept, notes=ARCHIVED) as app:
+    with swept.app(notes=ARCHIVED) as app:
         run_sweep(app)
         end_undo_period(swept)
 

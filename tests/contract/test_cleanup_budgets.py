@@ -13,11 +13,13 @@ from tests.contract.swept_support import POLICY, Swept
 from tests.contract.test_cleanup_rejections import add_notes, reject
 
 from redrive import Redrive
-from redrive.cleanup.row_rate import reserve
-from redrive.domain.gates import Rate
+from redrive.cleanup.row_rate import Throttled, reserve
+from redrive.domain.gates import Rate, blocks
+from redrive.domain.outcome import Flag
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import ConfigError
 from redrive.testing.clock import Clock
+from redrive.worker.outcomes import outcome_of
 
 NOTES = {**POLICY, "holds": False}
 
@@ -126,3 +128,9 @@ def test_the_forecast_accounts_for_the_rate(swept: Swept) -> None:
     with swept.app(notes={**NOTES, "rate": "30/h"}) as app:
         estimate = asyncio.run(forecast(app))
     assert (estimate.bound, estimate.row_rate, estimate.takes_us) == ("row_rate", "30/h", pytest.approx(2 * HOUR))
+
+
+def test_a_throttled_partition_blocks_its_whole_policy_without_using_an_attempt() -> None:
+    outcome = outcome_of(Throttled(5 * SECOND))
+    assert (blocks(outcome), outcome.retry_after_us) == (True, 5 * SECOND)
+    assert Flag.TOLD_TO_WAIT in outcome.flags

@@ -13,7 +13,6 @@ from tests.contract.archive_support import (
     AT,
     add_lines,
     add_notes,
-    application,
     end_undo_period,
     run_sweep,
     upkeep,
@@ -58,14 +57,14 @@ def record_jobs(app: Redrive) -> list[tuple[str, int, str]]:
 def test_a_worker_erases_the_archive_even_after_the_policy_drops_the_option(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1, 2)
-    with application(swept, notes=ARCHIVED) as app:
+    with swept.app(notes=ARCHIVED) as app:
         assert app.sweeps.impact("notes").archive_us == 30 * DAY
         sweep = run_sweep(app)
         archive = app.sweeps.show(sweep).archive
         assert archive.records == 2
         assert abs(archive.expires_at - app.ledger.estimate() - 30 * DAY) < 5 * MINUTE
     end_undo_period(swept)
-    with application(swept, notes=PLAIN) as app:
+    with swept.app(notes=PLAIN) as app:
         app.run(burst=True)
         archive = app.sweeps.show(sweep).archive
         assert (archive.records, archive.erased, archive.expires_at, bool(archive.erased_at)) == (0, 2, None, True)
@@ -91,7 +90,7 @@ def test_holds_placed_since_keep_whole_records_until_their_release(swept: Swept)
     )
     holds = [HOLDS, {"table": "customer_hold", "object": "customer", "names": "customer"}]
     children = [{"table": "line", "column": "note", "holds": {"table": "line_hold", "object": "line"}}]
-    with application(swept, notes={**ARCHIVED, "holds": holds, "children": children}) as app:
+    with swept.app(notes={**ARCHIVED, "holds": holds, "children": children}) as app:
         sweep = run_sweep(app)
         swept.do(
             "INSERT INTO hold VALUES (1, 'acme', 1, NULL), (2, 'zenith', NULL, NULL), (3, 'acme', 4, '2020-01-01')",
@@ -113,11 +112,11 @@ def test_holds_placed_since_keep_whole_records_until_their_release(swept: Swept)
 def test_a_hold_still_applies_after_the_column_that_it_names_is_renamed(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1)
-    with application(swept, notes=ARCHIVED) as app:
+    with swept.app(notes=ARCHIVED) as app:
         sweep = run_sweep(app)
     swept.do("ALTER TABLE note RENAME COLUMN id TO number", "INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
     end_undo_period(swept)
-    with application(swept, notes={**ARCHIVED, "key": "number"}) as app:
+    with swept.app(notes={**ARCHIVED, "key": "number"}) as app:
         upkeep(app)
         assert app.sweeps.show(sweep).archive.held == 1
 
@@ -126,7 +125,7 @@ def test_a_hold_still_applies_after_the_column_that_it_names_is_renamed(swept: S
 def test_nothing_is_erased_while_holds_cannot_be_read(swept: Swept, caplog: pytest.LogCaptureFixture) -> None:
     swept.make()
     add_notes(swept, 1)
-    with application(swept, notes=ARCHIVED) as app:
+    with swept.app(notes=ARCHIVED) as app:
         sweep = run_sweep(app)
         swept.do("ALTER TABLE hold RENAME TO moved")
         end_undo_period(swept)
@@ -143,7 +142,7 @@ def test_an_uncommitted_hold_wins_the_race_with_erasure(swept_postgres: Swept) -
     waiting = sa.text(
         "SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid))"
     )
-    with application(swept, notes=ARCHIVED) as app, ThreadPoolExecutor(1) as pool:
+    with swept.app(notes=ARCHIVED) as app, ThreadPoolExecutor(1) as pool:
         sweep = run_sweep(app)
         end_undo_period(swept)
         with swept.engine.begin() as db:
@@ -161,7 +160,7 @@ def test_an_uncommitted_hold_wins_the_race_with_erasure(swept_postgres: Swept) -
 @pytest.mark.full_except("postgres")
 def test_jobs_are_enqueued_once_if_and_only_if_the_deletion_commits(swept: Swept, monkeypatch: Any) -> None:
     add_files(swept)
-    with application(swept, notes=PLAIN | AFTER_DELETE) as app:
+    with swept.app(notes=PLAIN | AFTER_DELETE) as app:
         jobs, target, policy = record_jobs(app), app.cleaning.target("notes"), app.sweeps.policy("notes")
         sweep = app.sweeps.run("notes", AT).id
         deliveries, rows = [view.delivery for view in app.sweeps.tenants(sweep)], target.rows(policy)
@@ -174,7 +173,7 @@ def test_jobs_are_enqueued_once_if_and_only_if_the_deletion_commits(swept: Swept
         assert app.sweeps.show(sweep).archive.pending_jobs == 3
 
     # That process ended between the commit and the relay. The next one dies after enqueuing its first jobs.
-    with application(swept, notes=PLAIN | AFTER_DELETE) as app:
+    with swept.app(notes=PLAIN | AFTER_DELETE) as app:
         record_jobs(app)
         accept = app.accept
 
@@ -186,7 +185,7 @@ def test_jobs_are_enqueued_once_if_and_only_if_the_deletion_commits(swept: Swept
         with pytest.raises(Crash):
             upkeep(app)
     end_undo_period(swept)
-    with application(swept, notes=PLAIN) as app:
+    with swept.app(notes=PLAIN) as app:
         jobs = record_jobs(app)
         app.run(burst=True)
     assert sorted(jobs) == [("acme", 1, "files/1"), ("acme", 2, "files/2"), ("zenith", 3, "files/3")]
@@ -196,7 +195,7 @@ def test_jobs_are_enqueued_once_if_and_only_if_the_deletion_commits(swept: Swept
 @pytest.mark.full_except("sqlite")
 def test_jobs_wait_for_the_undo_period_and_skip_restored_and_held_rows(swept: Swept) -> None:
     add_files(swept)
-    with application(swept, notes=ARCHIVED | AFTER_DELETE) as app:
+    with swept.app(notes=ARCHIVED | AFTER_DELETE) as app:
         jobs, sweep = record_jobs(app), run_sweep(app)
         assert jobs == []
         app.sweeps.restore(sweep, reason="mistake", tenant="zenith")
@@ -209,13 +208,37 @@ def test_jobs_wait_for_the_undo_period_and_skip_restored_and_held_rows(swept: Sw
 @pytest.mark.full_except("sqlite")
 def test_jobs_that_cannot_be_enqueued_stay_in_the_outbox(swept: Swept) -> None:
     add_files(swept)
-    with application(swept, notes=PLAIN | AFTER_DELETE) as app:
+    with swept.app(notes=PLAIN | AFTER_DELETE) as app:
         swept.do(f"UPDATE note SET path = '{'x' * app.max_payload_bytes}' WHERE id = 1")
         sweep = run_sweep(app)
         assert app.sweeps.show(sweep).archive.pending_jobs == 3  # no worker has the handler
-    with application(swept, notes=PLAIN | AFTER_DELETE) as app:
+    with swept.app(notes=PLAIN | AFTER_DELETE) as app:
         jobs = record_jobs(app)
         app.run(burst=True)
         assert (sorted(job[1] for job in jobs), app.sweeps.show(sweep).archive.pending_jobs) == ([2, 3], 1)
     misspelt = {"after_delete": {"handler": "remove-files", "columns": ["pth"]}}
     assert ["pth" in what for what in swept.findings(notes=PLAIN | misspelt)] == [True]
+
+
+@pytest.mark.full_except("postgres")
+def test_a_hold_on_an_owner_keeps_the_archived_rows_that_it_owned(swept: Swept) -> None:
+    swept.make()
+    swept.do(
+        f"CREATE TABLE ticket (id INTEGER PRIMARY KEY, tenant TEXT, at {swept.time}, frozen BOOLEAN)",
+        "CREATE TABLE ticket_hold (ticket INTEGER)",
+        "ALTER TABLE note ADD COLUMN ticket INTEGER REFERENCES ticket (id)",
+        "CREATE INDEX note_ticket ON note (ticket)",
+        *(f"INSERT INTO ticket VALUES ({n}, 'acme', '2999-01-01', false)" for n in range(1, 5)),
+        *(f"INSERT INTO note VALUES ({n}, 'acme', '2020-01-01', {n})" for n in range(1, 5)),
+    )
+    holds = [{"column": "frozen"}, {"table": "ticket_hold", "object": "ticket"}]
+    with swept.app(notes=ARCHIVED, tickets={**POLICY, "table": "ticket", "holds": holds}) as app:
+        sweep = run_sweep(app)
+        swept.do(
+            "UPDATE ticket SET frozen = true WHERE id = 1",
+            "DELETE FROM ticket WHERE id = 3",
+            "INSERT INTO ticket_hold VALUES (2), (3)",
+        )
+        end_undo_period(swept)
+        upkeep(app)
+        assert archived(app, sweep) == {("note", 1), ("note", 2), ("note", 3)}

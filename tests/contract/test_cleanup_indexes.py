@@ -128,3 +128,15 @@ def test_only_large_partitions_need_an_index(swept_postgres: Swept) -> None:
     assert index_findings(swept_postgres, **READ) == [(False, fix)]
     apply(swept_postgres, fix)
     assert index_findings(swept_postgres, **READ) == []
+
+
+@pytest.mark.full_except("postgres")
+def test_an_age_expression_needs_an_index_on_the_expression(swept: Swept) -> None:
+    make_notes(swept, f"ALTER TABLE note ADD started {swept.time}")
+    swept.do(f"{NUMBERS} INSERT INTO note (id, tenant, at) SELECT n, 't' || (n / 100), '2020-01-01' FROM numbers")
+    for tenant in (False, "tenant"):
+        options = {"age": "coalesce(started, at)", "tenant": tenant}
+        ((stops, fix),) = index_findings(swept, **options)
+        assert stops
+        apply(swept, fix)
+        assert index_findings(swept, **options) == []

@@ -87,3 +87,17 @@ def test_the_plan_counts_held_rows_that_have_not_expired(swept: Swept) -> None:
     with swept.app(notes=NOTES | {"holds": [HOLDS, {"where": "id > 3"}]}) as app:
         counts = [(source.open, source.covered, source.protected) for source in app.sweeps.impact("notes").holds]
     assert counts == [(3, 2, 1), (0, 0, 0)]
+
+
+@pytest.mark.full_except("sqlite")
+def test_check_and_plan_list_inherited_holds(swept: Swept) -> None:
+    make_notes(
+        swept,
+        f"CREATE TABLE reply (id INTEGER PRIMARY KEY, note INTEGER REFERENCES note, at {swept.time})",
+        "INSERT INTO reply VALUES (1, 1, '2020-01-01'), (2, 1, '2999-01-01'), (3, 2, '2020-01-01')",
+    )
+    replies = NOTES | {"table": "reply", "tenant": False}
+    with swept.app(notes=NOTES | {"holds": {"where": "id = 1"}}, replies=replies) as app:
+        assert any("inherits" in finding.what for finding in app.sweeps.check("replies"))
+        (source,) = app.sweeps.impact("replies").holds
+    assert (source.table, source.open, source.covered, source.protected) == ("note", 1, 2, 1)

@@ -105,3 +105,27 @@ def test_work_is_bounded_when_every_row_is_rejected(swept: Swept) -> None:
     assert (tenant.state, tenant.deleted, tenant.failed) == ("dead", 0, 3000)
     assert 100 <= len(errors) <= 110
     assert mentions(tenant.problem, "keep_signed", "100 consecutive")
+
+
+def test_a_constraint_that_fails_at_commit_rejects_only_its_row(swept: Swept) -> None:
+    add_notes(swept, 20)
+    swept.do(
+        "CREATE TABLE term (word TEXT PRIMARY KEY)",
+        "INSERT INTO term VALUES ('secret')",
+        "ALTER TABLE note ADD COLUMN word TEXT CONSTRAINT known_word REFERENCES term DEFERRABLE INITIALLY DEFERRED",
+    )
+    change = "UPDATE note SET word = 'unknown secret' WHERE id = 7"
+    if swept.url.startswith("sqlite"):
+        swept.do(f"CREATE TRIGGER spoil AFTER UPDATE OF body ON note WHEN OLD.id = 7 BEGIN {change}; END")
+    else:
+        swept.do(
+            f"CREATE FUNCTION spoil() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN {change}; RETURN NULL; END$$",
+            "CREATE TRIGGER spoil AFTER UPDATE OF body ON note FOR EACH ROW WHEN (OLD.id = 7) EXECUTE FUNCTION spoil()",
+        )
+    with swept.app(notes={**NOTES, "anonymise": ["body"]}) as app:
+        sweep, tenant = run_sweep(app)
+        assert app.sweeps.verify(sweep).deleted == 19
+    with swept.engine.begin() as db:
+        assert db.scalars(sa.text("SELECT id FROM note WHERE body IS NOT NULL")).all() == [7]
+    assert (tenant.state, tenant.failed, "secret" in str(tenant.problem)) == ("dead", 1, False)
+    assert mentions(tenant.problem, "note" if swept.url.startswith("sqlite") else "known_word")

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from tests.contract.archive_support import ARCHIVED, AT, add_lines, add_notes, application, contents, run_sweep
+from tests.contract.archive_support import ARCHIVED, AT, add_lines, add_notes, contents, run_sweep
 from tests.contract.swept_support import Swept
 
 from redrive import Redrive
@@ -100,7 +100,7 @@ def test_every_column_type_is_restored_exactly(swept: Swept, table: str) -> None
     storage = "STORED" if swept.engine.name == "postgresql" else "VIRTUAL"
     swept.do(f"ALTER TABLE {table} ADD COLUMN twice INTEGER GENERATED ALWAYS AS (id * 2) {storage}")
     before = contents(swept)
-    with application(swept, notes={**ARCHIVED, "batch": 5}) as app:
+    with swept.app(notes={**ARCHIVED, "batch": 5}) as app:
         sweep = run_sweep(app)
         assert swept.count(table) == 0
         assert len([json.dumps(row, allow_nan=False) for row in app.sweeps.export(sweep)]) == 13 * (
@@ -138,7 +138,7 @@ def test_children_trees_and_reset_references_are_restored(swept: Swept) -> None:
     swept.do(*(f"CREATE INDEX {name.replace('.', '_')} ON {name.replace('.', ' (')})" for name in indexed.split()))
     before = contents(swept)
     children = [{"table": "tag", "column": "note", "where": "kind = 'note'"}]
-    with application(swept, notes={**ARCHIVED, "children": children}) as app:
+    with swept.app(notes={**ARCHIVED, "children": children}) as app:
         sweep = run_sweep(app)
         swept_contents = contents(swept)
         assert (swept.notes(), swept.count("mark"), swept.count("edge")) == ([0], 0, 0)
@@ -163,7 +163,7 @@ def test_a_conflict_keeps_its_whole_record_in_the_archive(swept: Swept, deferral
         "UPDATE line SET author = 1 WHERE note = 4",
     )
     before = contents(swept)
-    with application(swept, notes=ARCHIVED) as app:
+    with swept.app(notes=ARCHIVED) as app:
         sweep = run_sweep(app)
         swept.do(
             "INSERT INTO note VALUES (1, 'zenith', '2999-01-01')",
@@ -188,7 +188,7 @@ def test_schema_changes_are_reported_and_no_column_is_missed(swept: Swept) -> No
     swept.make()
     add_notes(swept, 1, 2)
     add_lines(swept, 1)
-    with application(swept, notes=ARCHIVED) as app:
+    with swept.app(notes=ARCHIVED) as app:
         app.sweeps.run("notes", AT)  # caches the schema
         swept.do("ALTER TABLE line ADD COLUMN body TEXT", "UPDATE line SET body = 'late'")
         sweep = run_sweep(app)
@@ -216,7 +216,7 @@ def test_a_reference_that_the_application_changed_is_left_alone(swept: Swept) ->
         "CREATE INDEX task_note ON task (note)",
         "INSERT INTO task VALUES (1, 1)",
     )
-    with application(swept, notes=ARCHIVED) as app:
+    with swept.app(notes=ARCHIVED) as app:
         sweep = run_sweep(app)
         swept.do("UPDATE task SET note = 2")
         tasks = contents(swept)["task"]
@@ -232,7 +232,7 @@ def test_a_reference_that_the_application_changed_is_left_alone(swept: Swept) ->
 def test_no_row_is_lost_to_a_cascade_that_is_newer_than_the_cached_schema(swept: Swept) -> None:
     swept.make()
     add_notes(swept, 1)
-    with application(swept, notes=ARCHIVED) as app:
+    with swept.app(notes=ARCHIVED) as app:
         sweep = app.sweeps.run("notes", AT).id
         add_lines(swept, 1)
         with pytest.raises(ConfigError):
@@ -253,7 +253,7 @@ def test_a_row_that_a_trigger_keeps_is_not_archived(swept: Swept) -> None:
             "CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END'",
             "CREATE TRIGGER keep BEFORE DELETE ON note FOR EACH ROW WHEN (OLD.id = 2) EXECUTE FUNCTION keep()",
         )
-    with application(swept, notes=ARCHIVED) as app:
+    with swept.app(notes=ARCHIVED) as app:
         sweep = app.sweeps.run("notes", AT).id
         run_batch(app, sweep, "acme", 10)
         assert [(row["table"], row["record"]) for row in app.sweeps.export(sweep)] == [("note", "1"), ("line", "1")]
@@ -272,7 +272,7 @@ def test_restoring_a_tenant_stops_its_running_sweep_and_is_audited(swept: Swept)
     swept.make()
     add_notes(swept, 1, 2, 3)
     add_notes(swept, 4, 5, 6, tenant="zenith")
-    with application(swept, notes=ARCHIVED) as app:
+    with swept.app(notes=ARCHIVED) as app:
         sweep = app.sweeps.run("notes", AT).id
         with pytest.raises(Conflict):
             app.sweeps.restore(sweep, reason="too early")
@@ -304,7 +304,7 @@ def test_composite_keys_and_rows_without_tenants_are_restored(swept: Swept) -> N
         "INSERT INTO line VALUES ('a', 1), ('b', 1)",
     )
     before = contents(swept)
-    with application(swept, notes={**ARCHIVED, "tenant": False, "holds": False, "key": ["book", "id"]}) as app:
+    with swept.app(notes={**ARCHIVED, "tenant": False, "holds": False, "key": ["book", "id"]}) as app:
         sweep = run_sweep(app)
         assert {row["record"] for row in app.sweeps.export(sweep)} == {'["a","1"]', '["b","1"]'}
         assert restore(app, sweep).restored == 2
@@ -319,3 +319,21 @@ def test_a_worker_without_the_option_leaves_the_sweep_to_others(option: dict[str
     for action in ({"anonymise": ["name"]}, {"soft_delete": "deleted_at"}, {"function": print}):
         with pytest.raises((InvalidInput, ConfigError), match=next(iter(action))):
             parse_policies({"notes": plain | option | action})
+
+
+@pytest.mark.full
+def test_children_in_the_swept_table_are_restored(swept: Swept) -> None:
+    swept.make()
+    add_notes(swept, 1, 2, 4)
+    swept.do(
+        "INSERT INTO note VALUES (3, 'acme', '2999-01-01')",
+        "ALTER TABLE note ADD COLUMN boost_of INTEGER REFERENCES note (id) ON DELETE CASCADE",
+        "CREATE INDEX note_boost ON note (boost_of)",
+        "UPDATE note SET boost_of = 1 WHERE id IN (2, 3)",
+    )
+    before = contents(swept)
+    with swept.app(notes={**ARCHIVED, "children": [{"table": "note", "column": "boost_of"}]}) as app:
+        sweep = run_sweep(app)
+        assert swept.notes() == []
+        assert restore(app, sweep).rows == {"note": 4}
+    assert contents(swept) == before

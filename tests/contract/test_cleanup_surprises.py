@@ -197,7 +197,7 @@ def test_a_report_is_of_one_moment_though_its_connection_had_been_closed(swept_p
 @pytest.mark.promise("sweep-keeps-what-is-held")
 def test_holds_on_very_many_tenants_take_one_lock(swept_postgres: Swept) -> None:
     swept_postgres.make()
-    mine = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()"
+    mine = "SELECT count(*) FROM pg_locks WHERE mode = 'ShareLock' AND pid = pg_backend_pid()"
     with swept_postgres.app(notes=NOTES), swept_postgres.engine.begin() as db:
         db.exec_driver_sql("INSERT INTO hold SELECT n, 't' || n, n, NULL FROM generate_series(1, 101) AS n")
         assert db.exec_driver_sql(mine).scalar_one() == 1
@@ -207,7 +207,7 @@ def test_holds_on_very_many_tenants_take_one_lock(swept_postgres: Swept) -> None
 @pytest.mark.promise("sweep-keeps-what-is-held")
 def test_so_do_holds_that_are_placed_one_by_one(swept_postgres: Swept) -> None:
     swept_postgres.make()
-    mine = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()"
+    mine = "SELECT count(*) FROM pg_locks WHERE mode = 'ShareLock' AND pid = pg_backend_pid()"
     with swept_postgres.app(notes=NOTES), swept_postgres.engine.begin() as db:
         for number in range(120):
             db.exec_driver_sql(f"INSERT INTO hold VALUES ({number}, 'acme', 1, NULL)")

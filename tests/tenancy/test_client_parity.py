@@ -21,6 +21,7 @@ LOCAL_ONLY = {
     *("operations.has_result", "operations.named", "operations.payload_size", "operations.policy"),
     *("operations.purge", "operations.repair_clock", "operations.verify", "releases.canary", "releases.going_out"),
     *("sweeps.explain", "sweeps.export", "sweeps.install", "sweeps.receipts", "sweeps.suggest"),
+    *("sweeps.install_sql", "sweeps.uninstall", "sweeps.uninstall_sql"),
     *("tokens.create", "tokens.list", "tokens.revoke"),
 }
 """Operations that need direct database access."""

@@ -85,6 +85,7 @@ COMMANDS = {
 }
 """Arguments that aim each command at a tenant's objects."""
 TESTED_BELOW = {"purge", "sweep run", "sweep confirm", "sweep resume", "tune", "enqueue", "publish", "destination add"}
+TESTED_BELOW |= {"retention uninstall"}
 LEDGER_WIDE = {
     *("audit checkpoint", "audit export", "audit list", "audit verify", "backup", "check", "config", "dead import"),
     *("doctor", "envelope list", "figures", "init", "ledger copy", "ledger reopen", "limit list", "metrics", "migrate"),
@@ -195,7 +196,10 @@ def test_a_deletion_that_cannot_be_confined_is_refused(world, cli, monkeypatch):
     monkeypatch.setenv("REDRIVE_TENANT", "acme")
     world.night.desk.pass_time(2 * DAY)
     lines = ["sweep run notes", f"sweep confirm {world.sweep} {CHANGE}", f"sweep resume {world.sweep}"]
-    for line in [*lines, *["purge --retention delivered=1d"] * (cli == "database")]:
+    for line in [
+        *lines,
+        *["purge --retention delivered=1d", "retention uninstall --force --yes"] * (cli == "database"),
+    ]:
         error = json.loads(run(*shlex.split(line), "-o", "json").err)["error"]
         assert (error["code"], error["param"]) == ("conflict", "tenant"), line
     assert [sweep.id for sweep in world.app.sweeps.latest()] == [world.sweep]

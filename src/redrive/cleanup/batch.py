@@ -15,13 +15,13 @@ import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive._compat import lazy_names
-from redrive.cleanup.identifiers import spellings
+from redrive.cleanup.guard import hold_version, share_guard
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rejections import Rejections
 from redrive.cleanup.removal import Removed, remove
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.scope import Counts, Scope
-from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP, hold_version, own_time, share_guard
+from redrive.cleanup.tables import PARTITION, RECEIPT, SWEEP, own_time
 from redrive.domain.payload import canonical_json
 from redrive.domain.units import HOUR, MINUTE
 from redrive.errors import ConfigError
@@ -128,7 +128,7 @@ def take(
 
     rejections = Rejections.of(part.bounds)
     if skip is None:
-        removed = remove(db, rows, policy, whole.beyond(part.cursor), size, sweep.secret)
+        removed = remove(db, rows, policy, whole.beyond(part.cursor), size, sweep.secret, part.sweep)
         rejections = replace(rejections, consecutive=0) if removed.deleted else rejections
     else:
         removed = _pass_over(db, rows, whole.beyond(part.cursor))
@@ -200,8 +200,7 @@ def _guard(db: Connection, rows: Rows, part: Any) -> int | None:
     Waits for uncommitted holds first. Returns None if the policy has no hold table. Raises :class:`ConfigError` if a
     table lacks its guard triggers.
     """
-    for tenant in spellings(part.tenant):
-        share_guard(db, part.sweep, tenant)
+    share_guard(db, part.sweep, part.tenant)
     versions = [hold_version(db, guard, part.tenant) for guard in rows.graph.guards]
     return None if rows.policy.holds is None else versions[0]
 

@@ -12,7 +12,7 @@ from sqlalchemy import ColumnElement, Connection, and_
 from sqlalchemy.types import NullType
 
 from redrive._compat import lazy_names
-from redrive.cleanup import privileges
+from redrive.cleanup import privileges, replication
 from redrive.cleanup.columns import moment, quoted, split_name, table_of, types_of
 from redrive.cleanup.graph import Graph, Reference
 from redrive.cleanup.hold_advice import past_hold_times, undeclared_holds
@@ -58,7 +58,7 @@ def look(db: Connection, policy: RetentionPolicy) -> Iterator[Finding]:
 def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     if warning := short_period(policy):
         yield False, warning, None
-    check_installed(db)
+    check_installed(db, policy)
     if denied := privileges.missing(db, privileges.to_resolve(policy)):
         yield from denied
         return
@@ -70,6 +70,7 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     if denied := privileges.missing(db, privileges.to_sweep(rows.graph)):
         yield from denied
         return
+    yield from replication.problems(db)
     _check_visibility(db, privileges.to_count(rows.graph))
     yield from _as_permitted(index_problems, catalog, rows)
     for guard in rows.graph.guards:
@@ -131,6 +132,8 @@ def _references(graph: Graph) -> Iterator[Problem]:
         for one in node.references:
             name = f"{one.link.table}.{', '.join(one.link.columns)}"
             yield False, f"a row of {node.table} stays while {name} refers to it", _unblock(one)
+    for inherited in graph.inherited_holds:
+        yield False, str(inherited), None
     for link in graph.nullified:
         yield False, f"{link.table}.{', '.join(link.columns)} is reset when its row of {link.parent} is deleted", None
 

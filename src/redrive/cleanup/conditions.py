@@ -61,7 +61,7 @@ class Conditions:
         for owner in node.owners:
             for protection in owner.protections:
                 tables, joins = self._descend(self.table, node.path)
-                is_held = partial(self._is_held, owner, protection)
+                is_held = partial(self.is_held, owner, protection)
                 self.held.append(any_owner(self._graph, tables[-1], owner.path, is_held, tables[1:], joins))
                 self.by_source.append((owner, protection, self.held[-1]))
         if node.retentions:
@@ -81,7 +81,8 @@ class Conditions:
         tenant = folded(self.tenant)
         return [*holds.held(self._graph, node, protection, row, tenant), own.is_distinct_from(tenant)]
 
-    def _is_held(self, owner: Owner, protection: Protection, row: FromClause) -> Test:
+    def is_held(self, owner: Owner, protection: Protection, row: FromClause) -> Test:
+        """Test whether one source holds an owner's row."""
         return or_(*self._held(owner, protection, row))
 
     def _retained(self, node: Node, row: FromClause) -> Test:

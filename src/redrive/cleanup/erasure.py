@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 import sqlalchemy as sa
@@ -24,13 +25,15 @@ from redrive.cleanup.archive_format import (
     use_exact_text,
 )
 from redrive.cleanup.archive_tables import ARCHIVE, claim, next_due
+from redrive.cleanup.columns import on_row
 from redrive.cleanup.conditions import Test
-from redrive.cleanup.graph import Node
-from redrive.cleanup.identifiers import spellings
+from redrive.cleanup.graph import Node, Protection
+from redrive.cleanup.guard import hold_version, share_guard
+from redrive.cleanup.joins import any_owner
 from redrive.cleanup.policy import AfterDelete, Holds, RetentionPolicy
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.scope import Scope
-from redrive.cleanup.tables import hold_version, own_time, share_guard
+from redrive.cleanup.tables import own_time
 from redrive.cleanup.target import Target
 from redrive.domain.units import HOUR
 from redrive.errors import ConfigError
@@ -61,8 +64,7 @@ def erase_next(target: Target, policy: RetentionPolicy) -> bool:
 def _erase(db: Connection, rows: Rows, archive: Any) -> None:
     if not archive.records:
         return
-    for tenant in spellings(archive.tenant):
-        share_guard(db, archive.sweep, tenant)
+    share_guard(db, archive.sweep, archive.tenant)
     for guard in rows.graph.guards:
         hold_version(db, guard, archive.tenant)  # raises an error if the guard is not installed
     use_exact_text(db)
@@ -97,6 +99,9 @@ def _held_records(db: Connection, rows: Rows, archive: Any, part: Part) -> Itera
         query = sa.text(part.as_query(db, live, [column.name for column in columns]))
         archived = query.columns(sa.column(ROW_NUMBER), *columns).subquery("archived")
         parameters = rows.parameters(Scope(archive.tenant, 0)) | part.parameters
+        # An owner's own columns may hold it, and the guard does not cover those.
+        for lock in rows.ancestor_locks(node, archived, sa.true()) if node.owners and graph.is_postgres else ():
+            db.execute(sa.select(sa.func.count()).select_from(lock.subquery()), parameters)
         # A hold may refer to a column that was renamed after the rows were archived.
         unknown = set(live) - set(part.layout.columns) if set(part.layout.columns) - set(live) else set()
         for test in _hold_tests(rows, node, archived, unknown):
@@ -105,13 +110,34 @@ def _held_records(db: Connection, rows: Rows, archive: Any, part: Part) -> Itera
 
 
 def _hold_tests(rows: Rows, node: Node, archived: sa.FromClause, unknown: set[str]) -> Iterator[Test]:
-    """Yield the conditions under which a hold table protects an archived row. Its own columns cannot have changed.
+    """Yield the conditions under which an archived row is held, directly or through a row that owns it.
 
     A source that refers to an ``unknown`` column protects the row while it has any open hold for the tenant.
     """
-    for protection in node.protections:
+    for protection, applies in _sources(node, archived):
         if isinstance(protection.holds, Holds):
             tenant = rows.conditions.tenant_of(archived, protection.tenant, fold=True)
             unmatchable = not unknown.isdisjoint(protection.names)
             source = replace(protection.holds, object=None) if unmatchable else protection.holds
-            yield from holds.held(rows.graph, node, replace(protection, holds=source), archived, tenant)
+            for test in holds.held(rows.graph, node, replace(protection, holds=source), archived, tenant):
+                yield sa.and_(applies, test)
+    for owner in node.owners:
+        for protection in owner.protections:
+            yield any_owner(rows.graph, archived, owner.path, partial(rows.conditions.is_held, owner, protection))
+
+
+def _sources(node: Node, archived: sa.FromClause) -> Iterator[tuple[Protection, Test]]:
+    """Yield the hold sources that can be matched with an archived row's own values, each with its precondition.
+
+    They include holds on the key of the row's parent, which apply even if another sweep has deleted the parent.
+    """
+    for protection in node.protections:
+        yield protection, sa.true()
+    for owner in node.owners:
+        for link in owner.path[0].links if len(owner.path) == 1 else ():
+            referring = {referred: own for own, referred in link.pairs}
+            for protection in owner.protections:
+                if protection.names and set(protection.names) <= set(referring):
+                    names = tuple(referring[name] for name in protection.names)
+                    refers = sa.and_(on_row(link.where, archived), *(archived.c[name].is_not(None) for name in names))
+                    yield replace(protection, names=names, tenant=None), refers

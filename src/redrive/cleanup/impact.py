@@ -70,6 +70,8 @@ class Impact(Record):
     """Set if the retention period is suspiciously short."""
     upper_bound: bool = False
     """Whether the policy has a ``divide`` function, which may leave out some of the counted rows."""
+    archive_us: int | None = None
+    """How long deleted rows stay in the archive before they are finally erased. None if they are erased at once."""
 
 
 def measure(db: Connection, rows: Rows, cutoff_at: int) -> Impact:

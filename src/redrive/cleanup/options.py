@@ -104,6 +104,13 @@ def _check_combination(policy: RetentionPolicy) -> None:
         for other in ("anonymise", "children", "soft_delete"):
             if action != other and getattr(policy, action) and getattr(policy, other):
                 raise InvalidInput(f"{action} cannot be combined with {other}", param=action, hint="remove one of them")
+    for option, value in (("archive", policy.archive_us), ("after_delete", policy.after_delete)):
+        for action in ("function", "anonymise", "soft_delete"):
+            if value is not None and getattr(policy, action):
+                hint = f"{option} applies only to rows that redrive deletes; remove one of the two options"
+                raise InvalidInput(f"{option} cannot be combined with {action}", param=option, hint=hint)
+    if policy.archive_us is not None and policy.archive_us < SHORTEST:
+        raise InvalidInput("archive must be at least one hour", param="archive", hint='for example, archive = "30d"')
     if policy.tenant is None:
         sources = (*policy.all_holds, *_child_holds(policy.children))
         if policy.tenants is not None or any(isinstance(one, Holds) and one.tenant for one in sources):
@@ -361,6 +368,7 @@ _READERS: Final[Mapping[str, _Reader]] = {
     "rate": _rate,
     "not_owned_by": _qualified(3),
     "delete_unexpired": _qualified(2),
+    "allow_scans": _switch,
 }
 
 

@@ -222,6 +222,8 @@ class RetentionPolicy:
     """Referring columns through which no legal hold is inherited, as ``column`` or ``table.column``."""
     delete_unexpired: tuple[str, ...] = ()
     """Child tables whose rows are deleted with their parent even if their own policies would keep them for longer."""
+    allow_scans: bool = False
+    """Whether sweeps may run although a large table lacks an index."""
 
     @property
     def key_columns(self) -> tuple[str, ...]:
@@ -300,6 +302,10 @@ class RetentionPolicy:
             about += ["anonymise", *sorted(name for name, _ in self.anonymise)]
         elif self.soft_delete is not None:
             about += ["soft_delete", self.soft_delete]
+        if self.archive_us is not None:
+            about += ["archive", str(self.archive_us)]
+        if self.after_delete is not None:
+            about += ["after_delete", self.after_delete.handler, *self.after_delete.columns]
         held = {f"{one.table} {one.tenant} {terms(one.holds)}" for one in self.child_sources}
         return "; ".join([" ".join(about), *sorted(held)])
 
@@ -362,12 +368,12 @@ def last_name(table: str) -> str:
 
 _UNVERSIONED: Final = frozenset(
     {"database", "batch", "partition", "divide", "tenants", "health", "lock_timeout", "statement_timeout"}
-    | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate"}
+    | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans"}
 )
 _OMITTED_IF_UNSET: Final = frozenset(
     {"where", "active", "extra_holds", "expires", "soft_delete", "max_share", "peers"}
     | {"not_owned_by", "delete_unexpired"}
-    | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate"}
+    | {"archive_us", "after_delete", "max_attempts", "max_age_us", "rate", "allow_scans"}
 )
 
 

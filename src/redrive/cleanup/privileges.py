@@ -51,12 +51,13 @@ def to_resolve(owner: RetentionPolicy | Child) -> Iterator[Need]:
 def to_count(graph: Graph) -> Iterator[Need]:
     """Yield the privileges needed to count a policy's rows."""
     policy = graph.policy
-    for node in graph.nodes:
-        columns = node.path[-1].columns if node.path else (*graph.key, policy.age)
+    for node in graph.affected_nodes:
+        columns = node.path[-1].columns if node.path else (*graph.key, *policy.age_columns)
         yield Need(node.table, "SELECT", "find expired rows", columns)
         yield from (Need(one.link.table, "SELECT", "find references", one.link.columns) for one in node.references)
         for path in graph.tenant_paths(node):
             yield from (Need(link.parent, "SELECT", "look up tenants", link.referred) for link in path.links)
+    yield from (Need(link.parent, "SELECT", "find inherited holds", link.referred) for link in graph.owner_links)
     if policy.tenants is not None:
         yield Need(policy.tenants.table, "SELECT", "look up tenants", (policy.tenants.column,))
     yield from (Need(guard.table, "SELECT", "find protected rows") for guard in graph.guards)

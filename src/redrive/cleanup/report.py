@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 import sqlalchemy as sa
 from sqlalchemy import Connection
 
+from redrive.cleanup.archive_report import ArchiveView
 from redrive.cleanup.batch import BLOCKED, FAILING, RESUMABLE, Result, chained
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Rows, Scope
@@ -78,6 +79,8 @@ class SweepView(Record):
     """Whether the sweep exceeds ``max_share``. It deletes nothing until it is confirmed."""
     problem: str | None = None
     """The reason why the sweep is incomplete and needs an operator. None if it is complete or still progressing."""
+    archive: ArchiveView | None = None
+    """The sweep's archived rows and when they are finally erased. None if it has no archive and no pending jobs."""
 
     @property
     def is_whole(self) -> bool:

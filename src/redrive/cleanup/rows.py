@@ -106,10 +106,10 @@ class Rows:
                     self.conditions.under(node, table, which), condition(None if link.enforced else link.where)
                 )
                 found.append(_locked(sa.select(1).select_from(table).where(which)))
-            found += self._ancestor_locks(node, table, which)
+            found += self.ancestor_locks(node, table, which)
         return [sa.select(sa.func.count()).select_from(query.subquery()) for query in found]
 
-    def _ancestor_locks(self, node: Node, table: sa.FromClause, which: Test) -> Iterator[Any]:
+    def ancestor_locks(self, node: Node, table: sa.FromClause, which: Test) -> Iterator[Any]:
         """Yield shared locks on the owners and tenant paths of a node's rows, from the rows upwards."""
         paths = [path.steps for path in self.graph.tenant_paths(node)]
         for owner in node.owners:

@@ -42,6 +42,8 @@ class HoldCount(Record):
     """Holds in force."""
     protected: int
     """Expired rows of the swept table that stay because of them."""
+    covered: int = 0
+    """Rows of the swept table that they protect, whether or not these have expired."""
 
 
 @dataclass(frozen=True, slots=True)

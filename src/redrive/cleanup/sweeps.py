@@ -9,7 +9,6 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
-from functools import partial
 from typing import Any
 
 import sqlalchemy as sa
@@ -25,17 +24,18 @@ from redrive.cleanup.check import Finding, look
 from redrive.cleanup.cleaner import Cleaner
 from redrive.cleanup.explain import explain
 from redrive.cleanup.forecast import Forecast, forecast
+from redrive.cleanup.guard import admit_alone, stop_batches
 from redrive.cleanup.impact import Impact, measure, short_period
+from redrive.cleanup.lifecycle import Lifecycle
 from redrive.cleanup.monitor import Monitor
 from redrive.cleanup.policy import RetentionPolicy, last_name
 from redrive.cleanup.removal import first_statement
 from redrive.cleanup.report import Proof, Standing, SweepView, TenantView, awaits_confirmation, row_of, view
 from redrive.cleanup.restore import Restore, RestoreReport, stop_partitions
 from redrive.cleanup.rows import Scope, Value
-from redrive.cleanup.schema import guarded_tables
 from redrive.cleanup.suggest import suggest
 from redrive.cleanup.survey import scopes
-from redrive.cleanup.tables import PARTITION, SWEEP, admit_alone, check_installed, install, stop_batches
+from redrive.cleanup.tables import PARTITION, SWEEP, check_installed
 from redrive.cleanup.target import LONG_MS, PATIENT_MS, Target, Targets, explained
 from redrive.domain.actor import Role
 from redrive.domain.handlers import OWN_RETENTION
@@ -130,15 +130,70 @@ class Sweeps:
     def suggest(self, table: str, *, database: str | None = None, actor: str = "library") -> str:
         """Draft a commented TOML policy for a table. ``database`` is a URL or ``env:NAME``, by default the ledger's."""
         with self._targets.of(RetentionPolicy(table, table, None, "", 0, None, database=database)).reading() as db:
-            return suggest(db, table, database)
+            return suggest(db, table, database, tuple(self._policies.values()))
 
     @operation(Role.ADMIN, "install cleanup policies")
     @explained()
-    def install(self, *, actor: str = "library") -> Sequence[str]:
-        """Create redrive's tables and hold triggers in the swept databases, and return the policy names. Idempotent."""
-        for target, policies in self._by_target():
-            target.altering(partial(_install, policies))
-        return sorted(self._policies)
+    def install(
+        self,
+        *,
+        database: str | None = None,
+        forget: Sequence[str] = (),
+        allow_published: bool = False,
+        actor: str = "library",
+    ) -> Sequence[str]:
+        """Create or upgrade redrive's tables and hold triggers, remove unused triggers, and return the policy names.
+
+        Idempotent. Raises :class:`ConfigError` if the change could stop a logical replication subscriber.
+
+        Args:
+            database: Install only in this database, a URL or ``env:NAME``. By default, in every policy's database.
+            forget: Names of deleted policies, whose triggers are no longer needed.
+            allow_published: Install even if a publication includes redrive's tables.
+            actor: The caller's name.
+        """
+        return self._lifecycle(database).install(forget, allow_published=allow_published)
+
+    @operation(Role.ADMIN, "install cleanup policies")
+    @explained()
+    def install_sql(self, *, database: str | None = None, forget: Sequence[str] = (), actor: str = "library") -> str:
+        """Return the SQL that :meth:`install` would run, which is empty if the installation is up to date."""
+        return self._lifecycle(database).install_sql(forget)
+
+    @operation(Role.ADMIN, "uninstall cleanup policies")
+    @explained()
+    def uninstall(
+        self, *, database: str | None = None, force: bool = False, reason: str | None = None, actor: str = "library"
+    ) -> bool:
+        """Drop redrive's triggers and tables, including all receipts, and return whether anything was installed.
+
+        Raises :class:`Conflict` if there are unfinished sweeps, archived rows, pending jobs or guards of policies that
+        this application does not define.
+
+        Args:
+            database: Uninstall only from this database, a URL or ``env:NAME``. By default, from every policy's.
+            force: Uninstall even if redrive is still in use.
+            reason: Recorded in the audit log.
+            actor: Recorded in the audit log.
+        """
+        if reason is not None:
+            check_reason(reason)
+        details = json.dumps({"policies": sorted(self._policies), "force": force})
+        return self._lifecycle(database).uninstall(
+            lambda: self._ledger().transact_sync(
+                lambda tx, now: append_audit(tx, now, actor, "retention.uninstalled", "cleanup", reason, None, details)
+            ),
+            force=force,
+        )
+
+    @operation(Role.ADMIN, "uninstall cleanup policies")
+    @explained()
+    def uninstall_sql(self, *, database: str | None = None, force: bool = False, actor: str = "library") -> str:
+        """Return the SQL that :meth:`uninstall` would run, after the same checks."""
+        return self._lifecycle(database).uninstall_sql(force=force)
+
+    def _lifecycle(self, database: str | None) -> Lifecycle:
+        return Lifecycle(self._targets, self._policies.values(), database)
 
     @operation(Role.VIEWER, "view sweeps", endpoint=get("/sweeps/findings", "check_policies"))
     @explained()
@@ -556,11 +611,6 @@ class Sweeps:
         for policy in self._policies.values():
             found.setdefault(self._targets.of(policy), []).append(policy)
         yield from found.items()
-
-
-def _install(policies: Sequence[RetentionPolicy], db: sa.Connection) -> None:
-    """Create redrive's tables, and the triggers on the policies' legal hold and retention period tables."""
-    install(db, dict.fromkeys(guard for policy in policies for guard in guarded_tables(db, policy)))
 
 
 def _undivided(policy: RetentionPolicy) -> RetentionPolicy:

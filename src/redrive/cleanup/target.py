@@ -111,7 +111,11 @@ class Target:
         with self._turn, self._engine.connect() as db:
             self._set_up(db, lock_ms, statement_ms + lock_ms, idle_ms)
             yield db
-            db.commit()
+            try:
+                db.commit()
+            except sa.exc.DBAPIError:
+                db.invalidate()  # SQLite keeps the transaction and its lock, and the pool would not roll it back
+                raise
 
     def altering(self, alter: Callable[[Connection], object]) -> None:
         """Call ``alter`` in a transaction that changes the definition of live tables.

@@ -12,6 +12,7 @@ from sqlalchemy.dialects.postgresql import CITEXT
 from redrive.cleanup.columns import NUMBERS, expression, quoted, table_of
 from redrive.cleanup.policy import Holds, RetentionPolicy, RowHold, as_tuple
 from redrive.cleanup.references import Catalog
+from redrive.cleanup.row_security import check_row_security
 from redrive.cleanup.tables import check_holds, statement
 from redrive.cleanup.times import is_flag
 from redrive.errors import ConfigError
@@ -76,6 +77,7 @@ def _check_sql(catalog: Catalog, table: str, option: str, sql: str, context: str
     except sa.exc.DBAPIError as exc:
         if catalog.is_postgres and isinstance(exc, sa.exc.OperationalError):
             raise  # a lock timeout or a lost connection is not the policy's fault
+        check_row_security(catalog.db, table)
         reason = str(exc.orig).partition("\n")[0]
         noun = "condition" if option == "where" else "expression"
         hint = f"write one SQL {noun} over the columns of {table}, with strings in single quotes"

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from redrive.cleanup.forecast import Forecast
     from redrive.cleanup.impact import Impact
     from redrive.cleanup.report import Proof, SweepView, TenantView
+    from redrive.cleanup.restore import RestoreReport
     from redrive.cleanup.sweeps import Due
     from redrive.doctor.diagnosis import Diagnosis
     from redrive.domain.gates import Gate, Rate
@@ -296,6 +297,18 @@ class SweepsProtocol(Protocol):
     def confirm(self, sweep: str, *, reason: str, actor: str = ...) -> SweepView: ...
     def cancel(self, sweep: str, *, reason: str, actor: str = ...) -> SweepView: ...
     def resume(self, sweep: str, *, reason: str | None = ..., actor: str = ...) -> SweepView: ...
+    def preview_restore(
+        self, sweep: str, *, tenant: str | None = ..., discard_dropped_columns: bool = ...
+    ) -> RestoreReport: ...
+    def restore(
+        self,
+        sweep: str,
+        *,
+        reason: str,
+        tenant: str | None = ...,
+        discard_dropped_columns: bool = ...,
+        actor: str = ...,
+    ) -> RestoreReport: ...
 
 
 class InsightProtocol(Protocol):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from threading import Event
 from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
@@ -26,9 +27,11 @@ if TYPE_CHECKING:
 
 
 class ServesSchedules(Protocol):
-    """Registers the handlers that scheduled sweeps need."""
+    """Registers the handlers that scheduled sweeps need, and looks after their archives."""
 
     def serve_schedules(self) -> None: ...
+    @property
+    def upkeep(self) -> Callable[[Event], bool]: ...
 
 
 class Application(Protocol):

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from functools import cache, partial
 from typing import TYPE_CHECKING, Final
 
-from redrive.domain.handlers import OWN_RETENTION, SWEEP
+from redrive.domain.handlers import CLEANUP, OWN_RETENTION, SWEEP
 from redrive.errors import ConfigError
 from redrive.ledger.maintenance.gate_cleaner import clean_up
 from redrive.ledger.maintenance.purge import purge
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from redrive.ledger.tables.retention import RetentionRules
     from redrive.runtime.application import Application
 
+ARCHIVES_S: Final = 10.0
 CLEANUP_S: Final = 10.0
 DISABLING_S: Final = 10.0
 RECONCILE_S: Final = 60.0
@@ -36,6 +37,8 @@ def background_jobs(app: Application, worker: Worker, disabling: Disabling, *, c
         Job("reaping", app.worker_settings.reap_s, worker.reap),
         Job("reporting statistics", REPORT_S, worker.report, urgent=worker.tally.urgent, per_worker=True),
     ]
+    if not child and CLEANUP in app.job_handlers:  # in every worker, because a relay may lack the policies and handlers
+        jobs.append(Job("maintaining sweep archives", ARCHIVES_S, in_thread(app.cleaning.upkeep), per_worker=True))
     return jobs if child else [*jobs, *shared_jobs(app, disabling)]
 
 
@@ -95,6 +98,16 @@ def finishing_replays(app: Application, more: Callable[[], Awaitable[bool]] | No
 
     async def check() -> bool:
         return await in_thread(advance)() or (more is not None and await more())
+
+    return check
+
+
+def finishing_sweeps(app: Application, more: Callable[[], Awaitable[bool]] | None) -> Callable[[], Awaitable[bool]]:
+    """Extend an idle worker's final check for work, so that it erases expired archives and relays their jobs."""
+
+    async def check() -> bool:
+        worked = CLEANUP in app.job_handlers and await in_thread(app.cleaning.upkeep)()
+        return worked or (more is not None and await more())
 
     return check
 

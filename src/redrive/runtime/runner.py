@@ -39,7 +39,7 @@ from redrive.runtime.gc_tuning import collected_less_often
 from redrive.runtime.hook_runner import HookRunner
 from redrive.runtime.isolated_jobs import isolated_handlers
 from redrive.runtime.job_process import inherited_channel, serve
-from redrive.runtime.periodic import background_jobs, check_schedules, finishing_replays
+from redrive.runtime.periodic import background_jobs, check_schedules, finishing_replays, finishing_sweeps
 from redrive.runtime.selection import select_handlers
 from redrive.runtime.supervisor import LEAVE_S, end_within
 from redrive.runtime.ticket_worker import TicketWorker
@@ -257,6 +257,7 @@ async def _work(
         scheduler = scheduler_of(app, lambda: worker.number) if solo is None and app.known_schedules else None
         look = None if scheduler is None else partial(to_daemon_thread, scheduler.look)
         more = finishing_replays(app, look) if until_idle and solo is None else look
+        more = finishing_sweeps(app, more) if solo is None else more
         more = partial(hooks.has_more, more)
         consumers = Consumers(app, app.queues.values() if solo is None else (), more, bounded=burst or until_idle)
         worker = Worker(

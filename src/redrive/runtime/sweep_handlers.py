@@ -12,9 +12,12 @@ from typing import TYPE_CHECKING, Any, Final
 from redrive.cleanup.admission import HANDLER, Partition
 from redrive.cleanup.cleaner import UnknownPolicy, not_here
 from redrive.cleanup.options import parse_policies
+from redrive.cleanup.outbox_relay import JobQueue
 from redrive.cleanup.policy import RetentionPolicy, with_shared_sources
 from redrive.cleanup.sweeps import Sweeps
 from redrive.cleanup.target import Target, Targets
+from redrive.cleanup.upkeep import Upkeep
+from redrive.domain.delivery import NewDelivery
 from redrive.domain.handlers import OWN_RETENTION, SWEEP
 from redrive.domain.policy import Policy
 from redrive.domain.signals import Retry
@@ -58,6 +61,8 @@ class Cleaning:
         self.sweeps = Sweeps(
             self._policies, self._targets, lambda: app.ledger, self._queue, self._standing, self._period
         )
+        jobs = JobQueue(lambda: app.job_handlers, self._prepare, lambda prepared: app.accept(prepared))
+        self.upkeep = Upkeep(self._policies, self._targets, jobs).run
 
     def add(self, policies: Mapping[str, Any]) -> None:
         """Register cleanup policies, replacing any with the same name."""
@@ -131,6 +136,11 @@ class Cleaning:
             raise not_here(self._app.ledger, context, RetentionNotSet(), "this worker has no ledger retention setting")
         take_turn(self._app.ledger, "retention", 0)  # records the time of this run
         purge(self._app.ledger, rules, between=rest)
+
+    def _prepare(self, handler: str, payload: Any, key: str, tenant: str) -> NewDelivery:
+        """Build the delivery of an ``after_delete`` job."""
+        app, spec = self._app, JobSpec(handler, payload, key, tenant)
+        return prepare(spec, app.job_handlers[handler], False, app.max_payload_bytes, app.ledger.estimate)
 
     def _queue(self, partitions: Sequence[Partition]) -> None:
         """Enqueue a sweep's partitions. They differ only in key and tenant, so the job is prepared once."""

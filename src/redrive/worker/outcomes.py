@@ -45,8 +45,13 @@ def error_name(exc: BaseException) -> str:
 def outcome_of(signal: BaseException) -> Outcome:
     """Map an exception raised by a handler to an outcome."""
     if isinstance(signal, Snooze):
-        flags = Flag.TOLD_TO_WAIT | Flag.SNOOZED
-        return Outcome(OutcomeKind.RETRYABLE, Category.RETRY_REQUESTED, retry_after_us=signal.after_us, flags=flags)
+        return Outcome(
+            OutcomeKind.RETRYABLE,
+            Category.RETRY_REQUESTED,
+            retry_after_us=signal.after_us,
+            flags=Flag.TOLD_TO_WAIT | Flag.SNOOZED,
+            block_destination=signal.block,
+        )
     if isinstance(signal, Retry):
         return Outcome(
             OutcomeKind.RETRYABLE,

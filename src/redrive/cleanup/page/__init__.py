@@ -140,6 +140,8 @@ def _facts(policy: RetentionPolicy, view: SweepView, proof: Proof | None) -> Ite
     yield "Policy", f"{escape(policy.table)}, {_days(policy.keep_us)}, version <code>{view.policy_version}</code>"
     yield "Duration", "not finished" if view.duration_us is None else span(view.duration_us)
     yield "Cutoff", f"<time>{_when(view.cutoff_at)}</time>, set when the sweep began"
+    if view.archive is not None:
+        yield "Archive", escape("; ".join(view.archive.describe()))
     yield (
         "Hold sources",
         "none" if not policy.all_holds else f"{escape(', '.join(map(str, policy.all_holds)))}, read inside each batch",

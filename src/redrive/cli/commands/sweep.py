@@ -301,6 +301,8 @@ def _forecast_text(found: Forecast) -> str:
         return f"no running worker has policy {found.policy}: start one with redrive worker"
     each = "" if found.partition_us is None else f", {span(found.partition_us)} each"
     bound = found.rate if found.bound == "rate" else f"{found.slots} slots{each}"
+    if found.bound == "row_rate":
+        bound = f"rows are limited to {found.row_rate}"
     words = f"{plural(found.partitions, 'partition')} take about {span(found.takes_us)} ({bound})"
     if found.too_long and found.period_us is not None:
         return f"{words}: longer than the {span(found.period_us)} from one sweep to the next"
