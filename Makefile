@@ -58,9 +58,11 @@ bench-console: ## Benchmark each console page with a million deliveries
 	@tools/setup --bench
 	@$(PY) benchmarks/console.py
 
-bench-sweep: ## Benchmark a cleanup sweep against a plain DELETE loop
+bench-sweep: ## Benchmark sweeps against a plain DELETE loop, and writers of a guarded hold table
 	@tools/setup --bench
 	@$(PY) benchmarks/sweep.py
+	@$(PY) benchmarks/sweep.py --archive
+	@$(PY) benchmarks/hold_guard.py
 
 bench-mechanisms: ## Compare the worker mechanisms, and benchmark sending to, consuming and importing from brokers
 	@tools/setup --bench

@@ -42,7 +42,7 @@ def test_delete_unexpired_deletes_children_unless_they_are_held(swept: Swept, de
     assert "tokens" in problem
     with swept.app(notes=policy, tokens=TOKENS) as app:
         app.sweeps.run("notes", datetime.now(UTC) - timedelta(hours=1))
-        assert app.cleaning.target("notes").rows(app.sweeps.policy("notes")).graph.retaining_tables == ["token"]
+        assert list(app.sweeps.impact("notes").blocked_by) == ["token"]
     policy["delete_unexpired"] = ["token"]
     with swept.app(notes=policy, tokens=TOKENS) as app:
         app.run(burst=True)

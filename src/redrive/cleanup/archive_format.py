@@ -19,7 +19,7 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
 from redrive.cleanup.columns import quoted, split_name
-from redrive.cleanup.tables import dialect_of, statement
+from redrive.cleanup.tables import compose, dialect_of, statement
 
 Row = Sequence[Any]
 RecordKey = tuple[Any, ...]
@@ -113,7 +113,7 @@ class Part:
             kind = live[name].type if name in live else None
             typed = f"CAST({value} AS {escaped(kind)})" if kind else value
             selected.append(f"{typed} AS {identifier(name)}")
-        return f"SELECT {', '.join(selected)} FROM {source}"  # noqa: S608 - names are quoted
+        return compose("archived_rows", columns=", ".join(selected), source=source)
 
     @cached_property
     def parameters(self) -> dict[str, str]:

@@ -5,19 +5,14 @@ Times are microseconds since the Unix epoch, by the swept database's clock.
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from typing import Any, Final
+from typing import Final
 
 import sqlalchemy as sa
 from sqlalchemy import JSON, BigInteger, Column, Connection, Identity, Index, Integer, MetaData, Table, Text
 
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.tables import own_time
-from redrive.domain.units import MINUTE
 
 OPTIONAL: Final = MetaData()
-CLAIM_US: Final = MINUTE
-"""The time after which another worker may claim an archive or outbox entry that was not completed."""
 _SERIAL: Final = BigInteger().with_variant(Integer(), "sqlite")
 
 ARCHIVE: Final = Table(
@@ -79,16 +74,3 @@ def tables_for(policy: RetentionPolicy) -> list[Table]:
 def are_installed(db: Connection) -> bool:
     """Return whether the optional tables exist."""
     return sa.inspect(db).has_table(ARCHIVE.name)
-
-
-def next_due(db: Connection, table: Table, policies: Collection[str], *where: Any) -> sa.Select[Any]:
-    """Select the ID of the policies' archive or outbox entry that has been due for longest."""
-    due = sa.select(table.c.id).where(table.c.policy.in_(policies), table.c.due_at <= own_time(db), *where)
-    return due.order_by(table.c.due_at).limit(1)
-
-
-def claim(db: Connection, table: Table, policies: Collection[str], *where: Any) -> Any:
-    """Return the next due archive or outbox entry, or None. It is hidden from other workers for :data:`CLAIM_US`."""
-    entry = db.scalar(next_due(db, table, policies, *where).with_for_update(skip_locked=True))
-    postponed = sa.update(table).where(table.c.id == entry).values(due_at=own_time(db) + CLAIM_US)
-    return None if entry is None else db.execute(postponed.returning(table)).one()

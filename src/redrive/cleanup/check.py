@@ -13,14 +13,14 @@ from sqlalchemy.types import NullType
 
 from redrive._compat import lazy_names
 from redrive.cleanup import privileges, replication
-from redrive.cleanup.columns import moment, quoted, split_name, table_of, types_of
+from redrive.cleanup.columns import expression, moment, quoted, split_name, table_of, types_of
 from redrive.cleanup.graph import Graph, Reference
 from redrive.cleanup.hold_advice import past_hold_times, undeclared_holds
 from redrive.cleanup.hold_check import Problem, try_hold
 from redrive.cleanup.impact import short_period
 from redrive.cleanup.indexes import index_problems
 from redrive.cleanup.obstacles import obstacles
-from redrive.cleanup.policy import UNITS, RetentionPolicy
+from redrive.cleanup.policy import UNITS, RetentionPolicy, last_name
 from redrive.cleanup.polymorphic import polymorphic_problems
 from redrive.cleanup.references import Catalog
 from redrive.cleanup.row_security import check_row_security
@@ -67,6 +67,7 @@ def _problems(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     catalog = Catalog(db)
     yield from _key(catalog, rows.graph)
     yield from _references(rows.graph)
+    yield from _bypassed_policies(rows.graph)
     if denied := privileges.missing(db, privileges.to_sweep(rows.graph)):
         yield from denied
         return
@@ -96,6 +97,19 @@ def _as_permitted(inspect: Callable[[Catalog, Rows], Iterable[Problem]], catalog
         reason = str(exc.orig).partition("\n")[0]
         problems.append((False, f"some related tables were not checked: {reason}", "run the check as their owner"))
     return problems
+
+
+def _bypassed_policies(graph: Graph) -> Iterator[Problem]:
+    """Report children that are deleted without the archive or the jobs of their own table's policy."""
+    policy = graph.policy
+    children = {last_name(node.table) for node in graph.nodes[1:]}
+    for peer in policy.peers:
+        if last_name(peer.table) in children:
+            deleted = f"rows of {peer.table} that are deleted with {policy.table}"
+            if peer.after_delete is not None:
+                yield False, f"{deleted} get no {peer.after_delete.handler} job", f"sweep {peer.name} first"
+            if peer.archive_us is not None and policy.archive_us is None:
+                yield False, f"{deleted} are not archived", f"add archive to {policy.name}"
 
 
 def _check_visibility(db: Connection, needs: Iterable[privileges.Need]) -> None:
@@ -194,7 +208,7 @@ def _ages(db: Connection, policy: RetentionPolicy) -> Iterator[Problem]:
     """Report times in the wrong format or unit, with which no row or every row would expire."""
     rows = table_of(policy.table, dict.fromkeys(types_of(db, policy.table), NullType()))
     key = rows.c[policy.key_columns[-1]]
-    age: ColumnElement[Any] = rows.c.get(policy.age, sa.literal_column(f"({policy.age}\n)"))
+    age: ColumnElement[Any] = expression(policy.age) if policy.age_is_expression else rows.c[policy.age]
     has_time = age > 0 if policy.unit else age.is_not(None)
     newest = sa.select(age.label("age")).select_from(rows).where(has_time).order_by(key.desc()).limit(SAMPLE).subquery()
     name, unit = f"{policy.table}.{policy.age}", policy.unit

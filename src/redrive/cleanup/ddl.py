@@ -19,6 +19,7 @@ from redrive.cleanup.tables import (
     GUARD,
     HOLD_CHANGE,
     check_schema_access,
+    compose,
     dialect_of,
     missing_columns,
     sql_text,
@@ -87,7 +88,7 @@ class Ddl:
         if schemas is None or schemas.installed or schemas.present:
             return
         if schemas.may_create:
-            yield f"CREATE SCHEMA {self.schema}"
+            yield compose("create_schema", schema=self.schema)
         else:
             _log.warning(
                 "this role cannot create the schema %s, so the redrive_* tables are installed in %s;"
@@ -101,7 +102,7 @@ class Ddl:
         for table in tables:
             if self.exists(table):
                 for column in missing_columns(self._db, [table]):
-                    yield f"ALTER TABLE {self.name(table)} ADD COLUMN {self.render(CreateColumn(column))}"
+                    yield compose("add_column", table=self.name(table), column=self.render(CreateColumn(column)))
             elif table in (HOLD_CHANGE, GUARD):
                 yield from self._script(f"create_{table.name.removeprefix('redrive_')}")
             else:

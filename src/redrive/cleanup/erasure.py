@@ -24,7 +24,8 @@ from redrive.cleanup.archive_format import (
     records_in,
     use_exact_text,
 )
-from redrive.cleanup.archive_tables import ARCHIVE, claim, next_due
+from redrive.cleanup.archive_tables import ARCHIVE
+from redrive.cleanup.claims import claim, next_due
 from redrive.cleanup.columns import on_row
 from redrive.cleanup.conditions import Test
 from redrive.cleanup.graph import Node, Protection

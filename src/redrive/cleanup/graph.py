@@ -215,11 +215,6 @@ class Graph:
         )
         return list(dict.fromkeys(sources))
 
-    @property
-    def retaining_tables(self) -> list[str]:
-        """The child tables whose own policies can block a deletion, unless they are in ``delete_unexpired``."""
-        return list(dict.fromkeys(node.table for node in self.nodes if node.retentions))
-
     @cached_property
     def owner_links(self) -> list[Link]:
         """The links that batches follow from affected rows to their owners, and on to the owners' tenants."""

@@ -13,10 +13,11 @@ import sqlalchemy as sa
 from sqlalchemy import Connection, Table
 
 from redrive.cleanup import archive_tables, replication
+from redrive.cleanup.archive_tables import ARCHIVE_PART, OUTBOX
 from redrive.cleanup.ddl import FUNCTIONS, LEGACY_FUNCTION, Ddl
 from redrive.cleanup.policy import Holds, RetentionPolicy
 from redrive.cleanup.schema import guarded_tables, read_schema
-from redrive.cleanup.tables import GUARD, HOLD_CHANGE, PARTITION, RECEIPT, SWEEP, dialect_of, statement
+from redrive.cleanup.tables import GUARD, HOLD_CHANGE, PARTITION, RECEIPT, SWEEP, compose, dialect_of, statement
 from redrive.cleanup.triggers import TriggerChanges
 from redrive.errors import ConfigError, Conflict
 
@@ -122,17 +123,18 @@ def plan_uninstall(db: Connection) -> SchemaChange:
     triggers = TriggerChanges(db, ddl)
     triggers.remove(triggers.installed)
     tables = [*reversed(archive_tables.OPTIONAL.sorted_tables), *_REQUIRED]
+    functions = map(ddl.installed_function, FUNCTIONS)
     statements = [
         *triggers.statements(),
-        *(f"DROP FUNCTION {function.name}()" for name in FUNCTIONS if (function := ddl.installed_function(name))),
-        *(f"DROP TABLE {ddl.name(table)}" for table in tables if ddl.exists(table)),
+        *(compose("drop_function", function=function.name) for function in functions if function),
+        *(compose("drop_table", table=ddl.name(table)) for table in tables if ddl.exists(table)),
     ]
     contents = {
         "schema": ddl.separate_schema,
         "names": [*(table.name for table in tables), *FUNCTIONS, LEGACY_FUNCTION],
     }
     if ddl.separate_schema and db.scalar(statement("schema_is_removable"), contents):
-        statements.append(f"DROP SCHEMA {ddl.separate_schema}")
+        statements.append(compose("drop_schema", schema=ddl.separate_schema))
     return SchemaChange(statements, unguarded=sorted({trigger.table for trigger in triggers.installed}))
 
 
@@ -161,7 +163,7 @@ def _uses(db: Connection, policies: Collection[str]) -> Iterator[str]:
         unfinished = SWEEP.c.cancelled_at.is_(None), SWEEP.c.admitted_at.is_(None) | has_work
         for sweep in db.scalars(sa.select(SWEEP.c.sweep).where(*unfinished).order_by(SWEEP.c.sweep).limit(3)):
             yield f"sweep {sweep} is unfinished"
-    for name, contents in (("redrive_archive_part", "archived rows"), ("redrive_outbox", "pending jobs")):
+    for name, contents in ((ARCHIVE_PART.name, "archived rows"), (OUTBOX.name, "pending jobs")):
         if sa.inspect(db).has_table(name) and db.scalar(sa.select(sa.exists().select_from(sa.table(name)))):
             yield f"{name} contains {contents}"
     for policy in sorted(TriggerChanges(db, ddl).recorded_policies().difference(policies)):

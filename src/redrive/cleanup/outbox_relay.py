@@ -9,7 +9,8 @@ from typing import Any, NamedTuple
 import sqlalchemy as sa
 
 from redrive.cleanup.admission import Partition
-from redrive.cleanup.archive_tables import OUTBOX, claim, next_due
+from redrive.cleanup.archive_tables import OUTBOX
+from redrive.cleanup.claims import claim, next_due
 from redrive.cleanup.target import Target
 from redrive.errors import RedriveError
 

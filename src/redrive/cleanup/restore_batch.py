@@ -1,7 +1,5 @@
 """Restore the records of one archived batch, and find those that conflict with the current data or schema."""
 
-# ruff: noqa: S608 - names are quoted, and values are parameters
-
 from __future__ import annotations
 
 import enum
@@ -25,6 +23,7 @@ from redrive.cleanup.archive_format import (
 )
 from redrive.cleanup.columns import quoted
 from redrive.cleanup.references import Catalog, ForeignKey
+from redrive.cleanup.tables import compose, dialect_of
 from redrive.cleanup.target import error_summary, in_the_way
 
 
@@ -198,7 +197,7 @@ class BatchRestore:
     def _select(self, part: Part, columns: Sequence[str], test: str) -> Sequence[int]:
         """Return the indexes of a part's rows that satisfy a test on ``archived``."""
         rows = part.as_query(self._db, self._schema.columns[part.layout.table], columns)
-        return list(self._execute(part, f"SELECT {ROW_NUMBER} FROM ({rows}) AS archived WHERE {test}").scalars())
+        return list(self._execute(part, compose("select_archived", column=ROW_NUMBER, rows=rows, test=test)).scalars())
 
     # Writing
 
@@ -219,12 +218,11 @@ class BatchRestore:
     def _insert(self, part: Part) -> None:
         table, live = part.layout.table, self._schema.columns[part.layout.table]
         columns = [name for name in part.layout.columns if name in live and not live[name].generated]
-        names = ", ".join(map(identifier, columns))
-        # OR ABORT overrides a table's ON CONFLICT REPLACE, which would delete the live row.
-        into = f"INTO {escaped(quoted(table))} ({names})"
-        insert = f"INSERT {into} OVERRIDING SYSTEM VALUE" if self._is_postgres else f"INSERT OR ABORT {into}"
-        rows = f"SELECT {names} FROM ({part.as_query(self._db, live, columns)}) AS archived"
-        if self._execute(part, f"{insert} {rows}").rowcount < len(part.rows):
+        names, rows = ", ".join(map(identifier, columns)), part.as_query(self._db, live, columns)
+        insert = compose(
+            "insert_archived", dialect_of(self._db), table=escaped(quoted(table)), columns=names, rows=rows
+        )
+        if self._execute(part, insert).rowcount < len(part.rows):
             raise _Rejected(table, ConflictKind.REJECTED, "a trigger or rule skipped the row")
 
     def _relink(self, part: Part) -> int:
@@ -237,9 +235,14 @@ class BatchRestore:
             name, default = identifier(column), escaped(live[column].default or "NULL")
             tests.append(f"(live.{name} IS NULL OR live.{name} IN (archived.{name}, ({default})))")
         assignments = ", ".join(f"{name} = archived.{name}" for name in map(identifier, layout.link))
-        update = f"{'UPDATE' if self._is_postgres else 'UPDATE OR ABORT'} {escaped(quoted(layout.table))} AS live"
-        rows = part.as_query(self._db, live, layout.columns)
-        sql = f"{update} SET {assignments} FROM ({rows}) AS archived WHERE {' AND '.join(tests)}"
+        sql = compose(
+            "relink_archived",
+            dialect_of(self._db),
+            table=escaped(quoted(layout.table)),
+            assignments=assignments,
+            rows=part.as_query(self._db, live, layout.columns),
+            test=" AND ".join(tests),
+        )
         return self._execute(part, sql).rowcount
 
     def _execute(self, part: Part, sql: str) -> sa.CursorResult[Any]:
@@ -254,7 +257,7 @@ class BatchRestore:
 def _exists(table: str, columns: Sequence[str], archived: Sequence[str]) -> str:
     pairs = zip(map(identifier, columns), map(identifier, archived), strict=True)
     tests = " AND ".join(f"live.{own} = archived.{other}" for own, other in pairs)
-    return f"EXISTS (SELECT 1 FROM {escaped(quoted(table))} AS live WHERE {tests})"
+    return compose("live_row_exists", table=escaped(quoted(table)), test=tests)
 
 
 def _reference(table: str, columns: tuple[str, ...], values: Sequence[Any]) -> Hashable:

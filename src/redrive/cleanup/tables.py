@@ -20,6 +20,7 @@ from typing import Any, Final
 import sqlalchemy as sa
 from sqlalchemy import JSON, BigInteger, Column, Connection, Integer, MetaData, Table, Text, UniqueConstraint
 
+from redrive.cleanup.archive_tables import tables_for
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.errors import ConfigError
 from redrive.ledger.statements import read
@@ -147,6 +148,11 @@ def statement(name: str, dialect: Dialect = "postgres") -> sa.TextClause:
     return sa.text(sql_text(name, dialect))
 
 
+def compose(name: str, dialect: Dialect = "postgres", /, **parts: str) -> str:
+    """Fill in a template from ``sql/``. The caller quotes the identifiers in ``parts``."""
+    return sql_text(name, dialect).format(**parts)
+
+
 @contextmanager
 def _setting(db: Connection, name: str, value: str) -> Iterator[None]:
     """Change a PostgreSQL setting within a block. After an error, the rollback restores it."""
@@ -196,8 +202,6 @@ def missing_columns(db: Connection, tables: Sequence[Table]) -> list[Column[Any]
 
 def check_installed(db: Connection, policy: RetentionPolicy | None = None) -> None:
     """Raise :class:`ConfigError` unless the tables that every sweep needs, and those of ``policy``, are up to date."""
-    from redrive.cleanup.archive_tables import tables_for  # that module imports this one
-
     optional = [] if policy is None else tables_for(policy)
     for column in missing_columns(db, [*_ours.sorted_tables, *optional])[:1]:
         check_schema_access(db)

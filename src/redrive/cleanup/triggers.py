@@ -16,7 +16,7 @@ from sqlalchemy import Connection
 from redrive.cleanup.ddl import LEGACY_FUNCTION, TRIGGER_FUNCTION, Ddl
 from redrive.cleanup.guard import check_holds, trigger_parameters
 from redrive.cleanup.policy import Holds
-from redrive.cleanup.tables import GUARD, SWEEP, dialect_of, statement
+from redrive.cleanup.tables import GUARD, SWEEP, compose, dialect_of, statement
 
 
 class Trigger(NamedTuple):
@@ -98,4 +98,4 @@ class TriggerChanges:
         for ddl in self._changes.values():
             yield from ddl
         if self._legacy <= self._changes.keys() and (function := self._ddl.installed_function(LEGACY_FUNCTION)):
-            yield f"DROP FUNCTION {function.name}()"
+            yield compose("drop_function", function=function.name)

@@ -27,3 +27,26 @@ WHERE contype = 'f' AND confrelid = to_regclass(:name) AND confdeltype IN ('c', 
 SELECT child.name FROM sqlite_master AS child, pragma_foreign_key_list(child.name) AS foreign_key
 WHERE child.type = 'table' AND foreign_key."table" = :name COLLATE NOCASE
     AND foreign_key.on_delete IN ('CASCADE', 'SET NULL', 'SET DEFAULT')
+
+-- name: archived_rows
+-- This statement and the following ones are templates.
+SELECT {columns} FROM {source}
+
+-- name: select_archived
+SELECT {column} FROM ({rows}) AS archived WHERE {test}
+
+-- name: live_row_exists
+EXISTS (SELECT 1 FROM {table} AS live WHERE {test})
+
+-- name: insert_archived (postgres)
+INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE SELECT {columns} FROM ({rows}) AS archived
+
+-- name: insert_archived (sqlite)
+-- OR ABORT overrides a table's ON CONFLICT REPLACE, which would delete the live row.
+INSERT OR ABORT INTO {table} ({columns}) SELECT {columns} FROM ({rows}) AS archived
+
+-- name: relink_archived (postgres)
+UPDATE {table} AS live SET {assignments} FROM ({rows}) AS archived WHERE {test}
+
+-- name: relink_archived (sqlite)
+UPDATE OR ABORT {table} AS live SET {assignments} FROM ({rows}) AS archived WHERE {test}

@@ -143,3 +143,18 @@ SELECT pubname FROM pg_publication WHERE puballtables
 -- name: schema_publications (postgres)
 SELECT pubname FROM pg_publication JOIN pg_publication_namespace ON pnpubid = pg_publication.oid
 WHERE pnnspid = to_regnamespace(:schema)
+
+-- name: create_schema
+CREATE SCHEMA {schema}
+
+-- name: add_column
+ALTER TABLE {table} ADD COLUMN {column}
+
+-- name: drop_function
+DROP FUNCTION {function}()
+
+-- name: drop_table
+DROP TABLE {table}
+
+-- name: drop_schema
+DROP SCHEMA {schema}

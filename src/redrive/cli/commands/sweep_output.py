@@ -30,6 +30,8 @@ def print_impact(out: Output, impact: Impact) -> None:
         out.line("no legal holds are configured")
     for table, count in impact.blocked_by.items():
         out.line(f"blocked by {table}: {plural(count, 'expired row')}")
+    if impact.blocked_by:
+        out.note("to delete referring rows too, list their table in children; if it has a policy, in delete_unexpired")
     if impact.warning:
         out.warn(impact.warning)
     if impact.over_limit:
