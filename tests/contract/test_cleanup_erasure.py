@@ -242,3 +242,32 @@ def test_a_hold_on_an_owner_keeps_the_archived_rows_that_it_owned(swept: Swept) 
         end_undo_period(swept)
         upkeep(app)
         assert archived(app, sweep) == {("note", 1), ("note", 2), ("note", 3)}
+
+
+@pytest.mark.parametrize("archive", [{}, {"archive": "30d"}], ids=["immediate", "archived"])
+def test_children_get_jobs_when_they_are_deleted_with_their_parent(swept: Swept, archive: dict[str, str]) -> None:
+    swept.make()
+    add_notes(swept, 1, 2)
+    add_lines(swept, 1, 2, columns=", at TIMESTAMP")
+    swept.do("INSERT INTO hold (id, tenant, note) VALUES (1, 'acme', 2)")
+    notes, line_job = {**POLICY, "holds": HOLDS, **archive}, {"handler": "remove-files", "columns": ["id"]}
+    lines = {"table": "line", "tenant": False, "age": "at", "keep": "1y", "holds": False, "after_delete": line_job}
+
+    def is_missed(app: Redrive) -> bool:
+        return any("remove-files" in finding.what for finding in app.sweeps.check("notes"))
+
+    with swept.app(notes=notes, lines=lines) as app:
+        assert is_missed(app)
+    assert swept.findings(notes={**notes, "after_delete": {**line_job, "table": "hold"}})
+
+    calls = []
+    notes["after_delete"] = [{"handler": "unindex"}, {**line_job, "table": "line"}]
+    with swept.app(notes=notes, lines=lines) as app:
+        app.handler("unindex")(lambda context, payload: calls.append(("unindex", payload)))
+        app.handler("remove-files")(lambda context, payload: calls.append(("remove-files", payload)))
+        assert not is_missed(app)
+        run_sweep(app)
+        assert bool(calls) != bool(archive)
+        end_undo_period(swept)
+        app.run(burst=True)
+    assert sorted(calls) == [("remove-files", {"id": 10}), ("unindex", {"id": 1})]

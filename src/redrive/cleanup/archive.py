@@ -18,7 +18,7 @@ from redrive.cleanup import outbox
 from redrive.cleanup.archive_format import Layout, Part, Row, dump_rows, live_columns, query_catalog, use_exact_text
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
 from redrive.cleanup.columns import TEXT
-from redrive.cleanup.graph import Link, Node, TenantPath
+from redrive.cleanup.graph import Graph, Link, Node, TenantPath
 from redrive.cleanup.policy import AfterDelete
 from redrive.cleanup.references import Catalog
 from redrive.cleanup.rows import Rows, key_of
@@ -40,18 +40,22 @@ class Archiver:
         self._positions = itertools.count()
         self._job_rows: dict[Node, Part] = {}
         self._archives = rows.policy.archive_us is not None
+        if (AfterDelete,) not in rows.built:
+            rows.built[(AfterDelete,)] = resolve_jobs(Catalog(db), rows.graph)
+        self._jobs: list[AfterDelete] = rows.built[(AfterDelete,)]
         use_exact_text(db)
 
     def copies(self, node: Node) -> bool:
         """Return whether a node's rows must be deleted through :meth:`delete`."""
-        return self._archives or node.table == self._graph.root.table
+        return self._archives or any(job.table == node.table for job in self._jobs)
 
     def delete(self, node: Node, deletion: Any, parameters: dict[str, Any]) -> list[Key]:
         """Run a node's DELETE statement. Returns the key of the record to which each deleted row belongs."""
         table, which = deletion.table, deletion.whereclause
         if self._archives:
             self._copy_resets(node, table, which, parameters)
-        names = None if self._archives else [*self._graph.key, *self._job().columns]
+        needed = [name for job in self._jobs if job.table == node.table for name in job.columns]
+        names = None if self._archives else [*(() if node.path else self._graph.key), *needed]
         layout, values = self._describe(node, table, names)
         deletion = sa.delete(table).where(which)
         if not self._graph.is_postgres:
@@ -75,12 +79,13 @@ class Archiver:
         if not records:
             return
         if self._policy.archive_us is None:
-            outbox.add(self._db, self._origin, self._job(), self._job_rows.values())
+            for job in self._jobs:
+                outbox.add(self._db, self._origin, job, self._job_rows.values())
             return
         self._check_dependent_tables()
         expires_at = own_time(self._db) + self._policy.archive_us
-        job = self._policy.after_delete and asdict(self._job())
-        batch = {"id": self._id, "swept_table": self._graph.root.table, "records": records, "after_delete": job}
+        jobs = [asdict(job) for job in self._jobs] or None
+        batch = {"id": self._id, "swept_table": self._graph.root.table, "records": records, "after_delete": jobs}
         self._db.execute(sa.insert(ARCHIVE), {**batch, **self._origin, "expires_at": expires_at, "due_at": expires_at})
 
     def _check_dependent_tables(self) -> None:
@@ -89,11 +94,6 @@ class Archiver:
             for dependent in set(query_catalog(self._db, "dependent_tables", table).scalars()) - set(self._graph.types):
                 what = f"{dependent} has a new foreign key to {table}; the batch is retried so that it is archived too"
                 raise ConfigError(what, param="archive", hint="workers notice schema changes within a minute")
-
-    def _job(self) -> AfterDelete:
-        job = self._policy.after_delete
-        assert job is not None
-        return replace(job, columns=job.columns or self._policy.key_columns)
 
     def _copy_resets(self, node: Node, table: Any, which: Any, parameters: dict[str, Any]) -> None:
         """Copy the references that ON DELETE SET NULL and SET DEFAULT are about to reset."""
@@ -165,6 +165,22 @@ class Archiver:
         columns = sa.select(*(sa.func.json_agg(gone.c.cells[position + 1]) for position in layout.record))
         keys = [column or () for column in self._db.execute(columns.add_cte(stored), parameters).one()]
         return list(zip(*keys, strict=True) if keys[1:] else keys[0])
+
+
+def resolve_jobs(catalog: Catalog, graph: Graph) -> list[AfterDelete]:
+    """Fill in the tables and columns of a policy's jobs. Raises :class:`ConfigError` if they do not fit the schema."""
+    policy, jobs = graph.policy, []
+    for job in policy.after_delete:
+        table = catalog.known_as(job.table or policy.table)
+        if all(node.table != table for node in graph.nodes):
+            what = f"after_delete names {job.table}, but no rows of {job.table} are deleted with {policy.table}"
+            raise ConfigError(what, param="after_delete", hint="correct the name, or add the table to children")
+        for name in job.columns:
+            if name not in graph.types[table]:
+                what = f"after_delete names the column {name}, which {table} does not have"
+                raise ConfigError(what, param="after_delete", hint="correct after_delete.columns")
+        jobs.append(replace(job, table=table, columns=job.columns or policy.key_columns))
+    return jobs
 
 
 def row_key_of(catalog: Catalog, link: Link) -> tuple[str, ...]:

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from sqlalchemy import Connection
 
-from redrive.cleanup.archive import row_key_of
+from redrive.cleanup.archive import resolve_jobs, row_key_of
 from redrive.cleanup.archive_tables import tables_for
 from redrive.cleanup.check import Finding
 from redrive.cleanup.graph import Graph
-from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.policy import AfterDelete, RetentionPolicy
 from redrive.cleanup.privileges import Need, missing
 from redrive.cleanup.references import Catalog
 from redrive.cleanup.schema import read_schema
@@ -21,28 +21,17 @@ def findings(db: Connection, policy: RetentionPolicy) -> list[Finding]:
     """Return the problems that stop a policy's ``archive`` or ``after_delete``, once it has passed the other checks."""
     if not tables_for(policy):
         return []
-    graph = read_schema(db, policy)
+    graph, catalog = read_schema(db, policy), Catalog(db)
     try:
-        _validate(db, graph)
+        jobs = resolve_jobs(catalog, graph)
+        for link in graph.nullified if policy.archive_us is not None else ():
+            row_key_of(catalog, link)
     except ConfigError as exc:
         return [Finding(policy.name, True, exc.message, exc.hint)]
-    return [Finding(policy.name, *problem) for problem in missing(db, _needs(graph))]
+    return [Finding(policy.name, *problem) for problem in missing(db, _needs(graph, jobs))]
 
 
-def _validate(db: Connection, graph: Graph) -> None:
-    """Raise :class:`ConfigError` if the schema does not support the policy's ``archive`` or ``after_delete``."""
-    policy = graph.policy
-    if policy.archive_us is not None:
-        catalog = Catalog(db)
-        for link in graph.nullified:
-            row_key_of(catalog, link)
-    for name in policy.after_delete.columns if policy.after_delete else ():
-        if name not in graph.types[graph.root.table]:
-            what = f"after_delete names the column {name}, which {policy.table} does not have"
-            raise ConfigError(what, param="after_delete", hint="correct after_delete.columns")
-
-
-def _needs(graph: Graph) -> Iterator[Need]:
+def _needs(graph: Graph, jobs: Iterable[AfterDelete]) -> Iterator[Need]:
     """Yield the privileges on the application's tables that ``archive`` and ``after_delete`` add to a sweep's."""
     policy = graph.policy
     if policy.archive_us is not None:
@@ -51,5 +40,5 @@ def _needs(graph: Graph) -> Iterator[Need]:
         for link in graph.nullified:
             yield Need(link.table, "SELECT", "archive references", link.columns)
             yield Need(link.parent, "UPDATE", "lock rows")
-    elif policy.after_delete is not None:
-        yield Need(policy.table, "SELECT", "build after_delete jobs", policy.after_delete.columns)
+    else:
+        yield from (Need(job.table or policy.table, "SELECT", "build after_delete jobs", job.columns) for job in jobs)

@@ -68,7 +68,7 @@ OUTBOX: Final = Table(
 
 def tables_for(policy: RetentionPolicy) -> list[Table]:
     """Return the optional tables that a policy needs."""
-    return OPTIONAL.sorted_tables if policy.archive_us is not None or policy.after_delete is not None else []
+    return OPTIONAL.sorted_tables if policy.archive_us is not None or policy.after_delete else []
 
 
 def are_installed(db: Connection) -> bool:

@@ -103,11 +103,14 @@ def _bypassed_policies(graph: Graph) -> Iterator[Problem]:
     """Report children that are deleted without the archive or the jobs of their own table's policy."""
     policy = graph.policy
     children = {last_name(node.table) for node in graph.nodes[1:]}
+    own_jobs = {(job.handler, last_name(job.table or policy.table)) for job in policy.after_delete}
     for peer in policy.peers:
         if last_name(peer.table) in children:
             deleted = f"rows of {peer.table} that are deleted with {policy.table}"
-            if peer.after_delete is not None:
-                yield False, f"{deleted} get no {peer.after_delete.handler} job", f"sweep {peer.name} first"
+            for job in peer.after_delete:
+                if job.table is None and (job.handler, last_name(peer.table)) not in own_jobs:
+                    hint = f'add the job to the after_delete of {policy.name}, with table = "{peer.table}"'
+                    yield False, f"{deleted} get no {job.handler} job", hint
             if peer.archive_us is not None and policy.archive_us is None:
                 yield False, f"{deleted} are not archived", f"add archive to {policy.name}"
 

@@ -72,12 +72,9 @@ def _erase(db: Connection, rows: Rows, archive: Any) -> None:
     parts = load_parts(db, archive.id)
     held = {key for part in parts if part.layout.deleted for key in _held_records(db, rows, archive, part)}
     expired = set(records_in(parts)) - held
-    if archive.after_delete is not None:
-        job = AfterDelete(archive.after_delete["handler"], tuple(archive.after_delete["columns"]))
-        deleted = (
-            part.of(expired) for part in parts if part.layout.deleted and part.layout.table == archive.swept_table
-        )
-        outbox.add(db, {name: getattr(archive, name) for name in ("policy", "sweep", "tenant")}, job, deleted)
+    origin = {name: getattr(archive, name) for name in ("policy", "sweep", "tenant")}
+    for job in archive.after_delete or ():
+        outbox.add(db, origin, AfterDelete(**job), (part.of(expired) for part in parts))
     now = own_time(db)
     erased = {"erased": archive.erased + len(expired), "erased_at": now} if expired else {}
     keep_only(db, archive.id, parts, held, held=len(held), due_at=now + RECHECK_US, **erased)

@@ -104,7 +104,7 @@ def _check_combination(policy: RetentionPolicy) -> None:
         for other in ("anonymise", "children", "soft_delete"):
             if action != other and getattr(policy, action) and getattr(policy, other):
                 raise InvalidInput(f"{action} cannot be combined with {other}", param=action, hint="remove one of them")
-    for option, value in (("archive", policy.archive_us), ("after_delete", policy.after_delete)):
+    for option, value in (("archive", policy.archive_us), ("after_delete", policy.after_delete or None)):
         for action in ("function", "anonymise", "soft_delete"):
             if value is not None and getattr(policy, action):
                 hint = f"{option} applies only to rows that redrive deletes; remove one of the two options"
@@ -238,11 +238,15 @@ def _tenants(raw: Any, option: str) -> Tenants:
     return Tenants(**_read(raw, readers | {"unit": _one_of(PERIOD_UNITS)}, option))
 
 
-def _after_delete(raw: Any, option: str) -> AfterDelete:
-    if not _has(raw, "handler"):
-        hint = 'for example, after_delete = { handler = "remove-files", columns = ["path"] }'
+def _after_delete(raw: Any, option: str) -> tuple[AfterDelete, ...]:
+    jobs = raw if isinstance(raw, list | tuple) else [raw]
+    hint = 'for example, after_delete = { handler = "remove-files", columns = ["path"] }'
+    if not all(_has(job, "handler") for job in jobs):
         raise InvalidInput("after_delete must name a handler", param=option, hint=hint)
-    return AfterDelete(**_read(raw, {"handler": check_slug, "columns": _identifiers}, option))
+    if any(_has(job, "table") and not _has(job, "columns") for job in jobs):
+        raise InvalidInput("after_delete needs columns if it names a table", param=option, hint=hint)
+    readers: dict[str, _Reader] = {"handler": check_slug, "columns": _identifiers, "table": _identifier}
+    return tuple(AfterDelete(**_read(job, readers, option)) for job in jobs)
 
 
 def _rate(raw: object, option: str) -> Rate:

@@ -19,9 +19,10 @@ from redrive.cleanup.tables import own_time
 
 
 def add(db: Connection, origin: Mapping[str, str], job: AfterDelete, parts: Iterable[Part]) -> None:
-    """Write one job for each row of ``parts``. ``origin`` has the policy, sweep and tenant."""
+    """Write one job for each deleted row of its table in ``parts``. ``origin`` has the policy, sweep and tenant."""
     entry = secrets.token_hex(16)
-    documents = (part.layout.document(row) for part in parts for row in part.rows)
+    deleted = (part for part in parts if part.layout.deleted and part.layout.table == job.table)
+    documents = (part.layout.document(row) for part in deleted for row in part.rows)
     payloads = {
         f"{origin['sweep']}/{entry}/{number}": {name: document[name] for name in job.columns}
         for number, document in enumerate(documents, 1)

@@ -155,7 +155,9 @@ class AfterDelete:
 
     handler: str
     columns: tuple[str, ...] = ()
-    """Columns whose values the job's payload contains."""
+    """Columns whose values the job's payload contains. Defaults to the key of the swept table."""
+    table: str | None = None
+    """A table whose rows are deleted with the swept rows. Defaults to the swept table."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,7 +213,7 @@ class RetentionPolicy:
     """The application's other policies, which protect any of their rows that this one reaches."""
     archive_us: int | None = None
     """How long a copy of each removed row is kept, so that the sweep can be restored. None keeps no copy."""
-    after_delete: AfterDelete | None = None
+    after_delete: tuple[AfterDelete, ...] = ()
     max_attempts: int | None = None
     """The attempt budget of each partition. Defaults to that of jobs."""
     max_age_us: int | None = None
@@ -304,8 +306,8 @@ class RetentionPolicy:
             about += ["soft_delete", self.soft_delete]
         if self.archive_us is not None:
             about += ["archive", str(self.archive_us)]
-        if self.after_delete is not None:
-            about += ["after_delete", self.after_delete.handler, *self.after_delete.columns]
+        for job in self.after_delete:
+            about += ["after_delete", job.handler, job.table or "-", *job.columns]
         held = {f"{one.table} {one.tenant} {terms(one.holds)}" for one in self.child_sources}
         return "; ".join([" ".join(about), *sorted(held)])
 

@@ -41,8 +41,9 @@ class Upkeep:
         return worked
 
     def _is_needed(self, target: Target, policy: RetentionPolicy) -> bool:
-        if policy.after_delete is not None and policy.after_delete.handler not in self._queue.handlers():
-            self._warn(policy, f"this worker has no handler {policy.after_delete.handler}")
+        for job in policy.after_delete:
+            if job.handler not in self._queue.handlers():
+                self._warn(policy, f"this worker has no handler {job.handler}")
         with target.reading() as db:
             return are_installed(db)
 
