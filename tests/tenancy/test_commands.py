@@ -273,3 +273,11 @@ def test_the_tenant_option_confines_ids(world, cli, line):
     assert call(world.other).error["code"] == "not_found"
     result = call(world.own)
     assert result.code == 0 or "paused" in result.out + result.err
+
+
+def test_sweep_plans_and_reports_list_only_the_selected_tenant(world, cli, monkeypatch):
+    monkeypatch.setenv("REDRIVE_TENANT", "acme")
+    for line in ("sweep plan notes", f"sweep report {world.sweep}"):
+        output = ok(*shlex.split(line), "-o", "json").out
+        assert ("acme" in output, "zenith" in output) == (True, False)
+        assert "zenith" in ok(*shlex.split(line), "-o", "json", "--all-tenants").out

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import sqlite3
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from functools import cached_property, lru_cache
@@ -95,6 +95,14 @@ class Part:
         """Return each row's values in some columns."""
         positions = [self.layout.columns.index(name) for name in columns]
         return [tuple(row[position] for position in positions) for row in self.rows]
+
+    def with_values(self, columns: Sequence[str], replacements: Mapping[int, Sequence[Any]]) -> Part:
+        """Return the part with new values in some columns. ``replacements`` has them by the row's index."""
+        rows = [list(row) for row in self.rows]
+        for index, values in replacements.items():
+            for name, value in zip(columns, values, strict=True):
+                rows[index][self.layout.columns.index(name)] = value
+        return replace(self, rows=[*rows])
 
     def as_query(self, db: Connection, live: dict[str, LiveColumn], columns: Iterable[str]) -> str:
         """Return SQL that selects the rows from the parameter ``rows``, with the columns' current types.

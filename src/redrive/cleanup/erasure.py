@@ -24,16 +24,17 @@ from redrive.cleanup.archive_format import (
     records_in,
     use_exact_text,
 )
+from redrive.cleanup.archive_index import ArchiveIndex
 from redrive.cleanup.archive_tables import ARCHIVE
 from redrive.cleanup.claims import claim, next_due
-from redrive.cleanup.columns import on_row
+from redrive.cleanup.columns import any_row, on_row
 from redrive.cleanup.conditions import Test
-from redrive.cleanup.graph import Node, Protection
+from redrive.cleanup.graph import Link, Node, Owner, Protection
 from redrive.cleanup.guard import hold_version, share_guard
 from redrive.cleanup.joins import any_owner
-from redrive.cleanup.policy import AfterDelete, Holds, RetentionPolicy
+from redrive.cleanup.policy import AfterDelete, Holds, RetentionPolicy, RowHold
 from redrive.cleanup.rows import Rows
-from redrive.cleanup.scope import Scope
+from redrive.cleanup.scope import ALL_ROWS, Scope
 from redrive.cleanup.tables import own_time
 from redrive.cleanup.target import Target
 from redrive.domain.units import HOUR
@@ -70,7 +71,9 @@ def _erase(db: Connection, rows: Rows, archive: Any) -> None:
         hold_version(db, guard, archive.tenant)  # raises an error if the guard is not installed
     use_exact_text(db)
     parts = load_parts(db, archive.id)
-    held = {key for part in parts if part.layout.deleted for key in _held_records(db, rows, archive, part)}
+    same_tenant = sa.true() if archive.tenant == ALL_ROWS else ARCHIVE.c.tenant.in_((archive.tenant, ALL_ROWS))
+    others = ArchiveIndex(ARCHIVE.c.id != archive.id, same_tenant)
+    held = {key for part in parts if part.layout.deleted for key in _held_records(db, rows, archive, part, others)}
     expired = set(records_in(parts)) - held
     origin = {name: getattr(archive, name) for name in ("policy", "sweep", "tenant")}
     for job in archive.after_delete or ():
@@ -80,7 +83,7 @@ def _erase(db: Connection, rows: Rows, archive: Any) -> None:
     keep_only(db, archive.id, parts, held, held=len(held), due_at=now + RECHECK_US, **erased)
 
 
-def _held_records(db: Connection, rows: Rows, archive: Any, part: Part) -> Iterator[RecordKey]:
+def _held_records(db: Connection, rows: Rows, archive: Any, part: Part, others: ArchiveIndex) -> Iterator[RecordKey]:
     """Yield the records in which a row of ``part`` is under a legal hold."""
     graph, table = rows.graph, part.layout.table
     live = live_columns(db, table)
@@ -105,6 +108,48 @@ def _held_records(db: Connection, rows: Rows, archive: Any, part: Part) -> Itera
         for test in _hold_tests(rows, node, archived, unknown):
             numbers = db.scalars(sa.select(archived.c[ROW_NUMBER]).where(test), parameters)
             yield from (part.records[number] for number in numbers)
+        # Holds cannot be followed through a deleted parent. If it is archived, wait for its own erasure to check them.
+        for link in _links_to_open_holds(db, rows, node, archived, parameters):
+            if set(link.columns) <= set(part.layout.columns):
+                for record, reference in zip(part.records, part.values(link.columns), strict=True):
+                    if others.find(db, link.parent, link.referred, reference) is not None:
+                        yield record
+
+
+def _links_to_open_holds(
+    db: Connection, rows: Rows, node: Node, archived: sa.FromClause, parameters: dict[str, Any]
+) -> set[Link]:
+    """Return the links to a node's parents through which the tenant's open holds may pass down.
+
+    A link is left out if its own columns are enough to match the holds, as in :func:`_sources`.
+    """
+    links: set[Link] = set()
+    for owner in node.owners:
+        for protection in owner.protections:
+            unmatched = {link for link in owner.path[0].links if not _is_named_by(owner, protection, link)}
+            if unmatched - links and db.scalar(
+                sa.select(_has_open_hold(rows, owner, protection, archived)), parameters
+            ):
+                links |= unmatched
+    return links
+
+
+def _has_open_hold(rows: Rows, owner: Owner, protection: Protection, archived: sa.FromClause) -> Test:
+    """Test whether a source holds anything of the batch's tenant. Holds on rows are tested across all tenants."""
+    source = protection.holds
+    if isinstance(source, RowHold):
+        table = rows.graph.table(owner.table)
+        return any_row(table, holds.flagged(source, table, protection.unit))
+    cases = holds.open_holds(rows.graph, source, protection.unit)
+    if protection.tenant is not None:
+        return any_row(cases, sa.true())
+    return any_row(cases, holds.applies_to(source, cases, rows.conditions.tenant_of(archived, None, fold=True)))
+
+
+def _is_named_by(owner: Owner, protection: Protection, link: Link) -> bool:
+    """Return whether a source's holds name the owner by columns that ``link`` repeats in the owned row."""
+    is_parent = len(owner.path) == 1 and not owner.path[0].recursive
+    return is_parent and bool(protection.names) and set(protection.names) <= set(link.referred)
 
 
 def _hold_tests(rows: Rows, node: Node, archived: sa.FromClause, unknown: set[str]) -> Iterator[Test]:

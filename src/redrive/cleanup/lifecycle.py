@@ -40,7 +40,7 @@ class Lifecycle:
             change = installation.plan_install(db, policies, forget)
             change.apply(db, allow_published=allow_published)
             for table in change.unguarded:
-                _log.info("removed a guard that no policy needs from %s", table)
+                _log.warning("removed a guard that no policy needs from %s", table)
             for policy, tables in change.kept.items():
                 _log.warning(
                     "kept the guard on %s for policy %s, which this application does not define;"

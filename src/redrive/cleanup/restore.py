@@ -17,6 +17,7 @@ from redrive.cleanup.archive_format import (
     records_in,
     use_exact_text,
 )
+from redrive.cleanup.archive_index import ArchiveIndex
 from redrive.cleanup.archive_report import batches, layouts, record_text, selection
 from redrive.cleanup.archive_tables import ARCHIVE
 from redrive.cleanup.batch import Result
@@ -108,6 +109,7 @@ class Restore:
         self._tenants: set[str] = set()
         self._conflicts: list[RestoreConflict] = []
         self._previewed: set[Hashable] = set()
+        self._index = ArchiveIndex()
 
     def run(self, tenants: Collection[str] | None) -> RestoreReport:
         """Restore the records of some tenants, or of all."""
@@ -140,7 +142,7 @@ class Restore:
         header = db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.id == archive).with_for_update()).one()
         use_exact_text(db)
         parts = load_parts(db, archive)
-        batch = BatchRestore(db, schema, parts, self._previewed)
+        batch = BatchRestore(db, schema, parts, self._previewed, self._index)
         batch.run()
         restored = set(records_in(parts)) - set(batch.conflicts)
         if self._preview:

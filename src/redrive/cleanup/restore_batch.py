@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import enum
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import sqlalchemy as sa
@@ -21,6 +23,7 @@ from redrive.cleanup.archive_format import (
     live_columns,
     records_in,
 )
+from redrive.cleanup.archive_index import ArchiveIndex
 from redrive.cleanup.columns import quoted
 from redrive.cleanup.references import Catalog, ForeignKey
 from redrive.cleanup.tables import compose, dialect_of
@@ -99,7 +102,10 @@ class BatchRestore:
     Queries find the usual conflicts. If the database rejects the remaining rows, bisection finds the records at fault.
     """
 
-    def __init__(self, db: Connection, schema: LiveSchema, parts: list[Part], previewed: set[Hashable]) -> None:
+    def __init__(
+        self, db: Connection, schema: LiveSchema, parts: list[Part], previewed: set[Hashable], index: ArchiveIndex
+    ) -> None:
+        self._index = index
         self._db, self._schema, self._parts, self._previewed = db, schema, parts, previewed
         self._is_postgres = db.dialect.name == "postgresql"
         self.conflicts: dict[RecordKey, tuple[str, str, str]] = {}
@@ -112,12 +118,37 @@ class BatchRestore:
             if conflict := self._schema.mismatch(part.layout):
                 self._reject(part.records, conflict)
         pending = [key for key in records_in(self._parts) if key not in self.conflicts]
+        self._parts = [self._without_lost_parents(part) for part in self._narrowed(self._parts, pending)]
         while pending:  # bisection can separate a record from one that it refers to
             self._restore(pending, self._parts)
             orphans = [key for key in pending if ConflictKind.PARENT_MISSING in self.conflicts.get(key, ())]
             pending = orphans if len(orphans) < len(pending) else []
             for key in pending:
                 del self.conflicts[key]
+        for part in self._narrowed(self._parts, records_in(self._parts)):
+            row_key = part.layout.row_key
+            if row_key is not None and set(row_key) <= set(self._schema.columns[part.layout.table]):
+                is_absent = f"NOT {_exists(part.layout.table, row_key, row_key)}"
+                absent = self._try_select(partial(self._select, part, row_key, is_absent))
+                self.references += self._index.relink(self._db, replace(part, rows=[part.rows[i] for i in absent]))
+
+    def _without_lost_parents(self, part: Part) -> Part:
+        """Apply ON DELETE SET NULL for the parents that have since been deleted and cannot be restored."""
+        for key in self._schema.other_parents(part.layout):
+            if key.action == "SET NULL":
+                values = part.values(key.columns)
+                orphans = self._try_select(partial(self._orphans, part, key))
+                lost = [i for i in orphans if self._index.find(self._db, key.to, key.referred, values[i]) is None]
+                part = part.with_values(key.columns, dict.fromkeys(lost, [None] * len(key.columns)))
+        return part
+
+    def _try_select(self, select: Callable[[], Sequence[int]]) -> Sequence[int]:
+        """Run a query on archived values, which selects nothing if a column's new type rejects one of them."""
+        try:
+            with self._db.begin_nested():
+                return select()
+        except _Rejected:
+            return ()
 
     def _restore(self, records: list[RecordKey], parts: list[Part]) -> None:
         parts = self._narrowed(parts, records)
@@ -187,12 +218,15 @@ class BatchRestore:
     def _missing_parents(self, parts: Iterable[Part]) -> Iterator[tuple[RecordKey, Hashable, tuple[str, str, str]]]:
         for part in parts:
             for key in self._schema.other_parents(part.layout):
-                is_set = " AND ".join(f"archived.{identifier(name)} IS NOT NULL" for name in key.columns)
                 detail = f"{', '.join(key.columns)} refers to a row of {key.to} that does not exist"
                 conflict, values = (part.layout.table, ConflictKind.PARENT_MISSING, detail), part.values(key.columns)
-                test = f"{is_set} AND NOT {_exists(key.to, key.referred, key.columns)}"
-                for index in self._select(part, key.columns, test):
+                for index in self._orphans(part, key):
                     yield part.records[index], _reference(key.to, key.referred, values[index]), conflict
+
+    def _orphans(self, part: Part, key: ForeignKey) -> Sequence[int]:
+        """Return the indexes of a part's rows that refer to a row which does not exist."""
+        is_set = " AND ".join(f"archived.{identifier(name)} IS NOT NULL" for name in key.columns)
+        return self._select(part, key.columns, f"{is_set} AND NOT {_exists(key.to, key.referred, key.columns)}")
 
     def _select(self, part: Part, columns: Sequence[str], test: str) -> Sequence[int]:
         """Return the indexes of a part's rows that satisfy a test on ``archived``."""

@@ -36,7 +36,13 @@ _EXPIRY: Final = r"expir(e|es|y|ation)(_?(at|on|date|time))?|valid_until"
 _DELETION: Final = r"(retain|keep)_until|(delete|purge)_after|purge_(at|on)"
 _DISPOSABLE: Final = r"(.*_)?(session|token|cache|lock|lease|nonce|otp|challenge|verification|reset)s?"
 """The name of a table whose rows are useless once they have expired, unlike a poll, a subscription or a contract."""
-_AGE: Final = (r"(date_)?(creat|insert).*", r"(?!.*(updat|modif|edit|delet|birth)).*", r".*")
+_AGE: Final = (
+    r"(closed|resolved)_(at|on)",
+    r"(date_)?(creat|insert).*",
+    r"(?!.*(updat|modif|edit|delet|birth)).*",
+    r".*",
+)
+"""A closing time comes first, because it is NULL while a ticket or case is open, and NULL never expires."""
 _TIME: Final = (
     r"(.*_)?(at|on|date|time|timestamp|ts|unix|created|updated|expires|until|after)"
     r"|(create|update|delete|expire)[ds]?at"

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import heapq
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
@@ -22,7 +23,7 @@ from redrive.ledger.records import span
 
 if TYPE_CHECKING:
     from redrive.cleanup.forecast import Forecast
-    from redrive.cleanup.report import SweepView
+    from redrive.cleanup.report import SweepView, TenantView
     from redrive.cleanup.sweeps import Due
     from redrive.client.protocols import SweepsProtocol
 
@@ -34,6 +35,7 @@ At = Annotated[
 NoCounts = Annotated[bool, typer.Option("--no-counts", help="Skip the printed row counts; max_share still applies")]
 SHOWN = 20
 """The number of tenants in a plan's table. JSON output includes all of them."""
+_Result = TypeVar("_Result", "Due", "TenantView")
 COUNTS = ("eligible", "deleted", "held", "narrowed", "failed", "remaining")
 UNCONFIRMED = 5
 """The exit status if a sweep waits for confirmation."""
@@ -41,6 +43,15 @@ UNCONFIRMED = 5
 
 def _sweeps(session: Session) -> SweepsProtocol:
     return session.backend(handlers=True).sweeps
+
+
+def _of_selected_tenant(session: Session, results: Iterable[_Result]) -> Iterable[_Result]:
+    """Leave out the results of tenants other than the selected one."""
+    tenant = session.selected_tenant
+    if tenant is None:
+        return results
+    session.out.note(f"listing only tenant {tenant}; totals by table cover all tenants")
+    return (result for result in results if result.tenant == tenant)
 
 
 def plan(
@@ -57,7 +68,10 @@ def plan(
         lines = session.app(handlers=True).sweeps.explain(policy, moment)
         session.out.raw("\n".join(lines)) if session.out.is_table else session.out.document({"plan": list(lines)})
         return 0
-    impact, found = _sweeps(session).impact(policy, moment), _sweeps(session).plan(policy, moment)
+    impact, found = (
+        _sweeps(session).impact(policy, moment),
+        _of_selected_tenant(session, _sweeps(session).plan(policy, moment)),
+    )
     if not session.out.is_table:
         session.out.records((one.as_dict() for one in found), {"impact": impact.as_dict()})
         return 0
@@ -203,7 +217,7 @@ def report(
             raise InvalidInput(f"{html} cannot be written: {exc.strerror}", param="html") from None
         session.out.note(f"wrote {html}")
         return 0
-    found = list(tenants)
+    found = list(tenants if view.policy == OWN_RETENTION else _of_selected_tenant(session, tenants))
     # The stored totals cover only finished partitions, so use the current per-tenant counts.
     view = replace(view, held=sum(one.held for one in found), deleted=sum(one.deleted for one in found))
     if not session.out.is_table:
