@@ -47,9 +47,9 @@ class TenantPath:
     column: str
 
     @property
-    def steps(self) -> tuple[Step, ...]:
+    def steps(self) -> tuple[OwnerStep, ...]:
         """One step for each link."""
-        return tuple(Step((link,)) for link in self.links)
+        return tuple(OwnerStep((link,)) for link in self.links)
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class Protection:
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class OwnerStep:
     """One step from a row to its owners: a link to another table, or all links within the row's own table."""
 
     links: tuple[Link, ...]
@@ -87,7 +87,7 @@ class Step:
 class Owner:
     """The rows that own a node's rows by one path, and the legal holds that they pass down."""
 
-    path: tuple[Step, ...]
+    path: tuple[OwnerStep, ...]
     protections: tuple[Protection, ...]
 
     @property

@@ -9,7 +9,7 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, FromClause, and_, or_
 
 from redrive.cleanup.columns import TEXT, comparable, condition, equal, read, scoped
-from redrive.cleanup.graph import Graph, Link, Step
+from redrive.cleanup.graph import Graph, Link, OwnerStep
 
 Test = ColumnElement[bool]
 _Pairs = Sequence[tuple[ColumnElement[Any], ColumnElement[Any]]]
@@ -50,7 +50,7 @@ def paired(link: Link, child: FromClause, parent: FromClause) -> _Pairs:
 def any_owner(
     graph: Graph,
     row: FromClause,
-    path: Sequence[Step],
+    path: Sequence[OwnerStep],
     test: Callable[[FromClause], Test],
     sources: Sequence[FromClause] = (),
     joins: Sequence[Test] = (),
@@ -79,7 +79,7 @@ def any_owner(
     return and_(starts, sa.exists(fenced(sa.select(1).select_from(*tables).where(*tests).correlate_except(*tables))))
 
 
-def owners(graph: Graph, step: Step, rows: FromClause, which: Test) -> tuple[FromClause, Test]:
+def owners(graph: Graph, step: OwnerStep, rows: FromClause, which: Test) -> tuple[FromClause, Test]:
     """Return the table at the end of a step, and the test for the owners of those ``rows`` that match ``which``."""
     parent = graph.table(step.parent)
     if not step.recursive:
@@ -92,7 +92,7 @@ def owners(graph: Graph, step: Step, rows: FromClause, which: Test) -> tuple[Fro
     return parent, among(unique, _refers(step, list(chain.c), owner))
 
 
-def _references(step: Step, row: FromClause) -> list[ColumnElement[Any]]:
+def _references(step: OwnerStep, row: FromClause) -> list[ColumnElement[Any]]:
     """Return a row's referring columns for each link of a step. They are NULL if the link's ``where`` excludes it."""
     return [
         row.c[name] if link.where is None else sa.case((scoped(link.where, row, link.table), row.c[name]))
@@ -101,12 +101,12 @@ def _references(step: Step, row: FromClause) -> list[ColumnElement[Any]]:
     ]
 
 
-def _refers(step: Step, references: Sequence[ColumnElement[Any]], parent: FromClause) -> Test:
+def _refers(step: OwnerStep, references: Sequence[ColumnElement[Any]], parent: FromClause) -> Test:
     values = iter(references)
     return or_(*(and_(*(equal(parent.c[name], next(values)) for name in link.referred)) for link in step.links))
 
 
-def _chain(graph: Graph, step: Step, first: sa.Select[Any]) -> FromClause:
+def _chain(graph: Graph, step: OwnerStep, first: sa.Select[Any]) -> FromClause:
     """Extend a query for references within a table by the references of the rows that they lead to, to any depth."""
     labelled = (column.label(f"{number}reference") for number, column in enumerate(first.selected_columns))
     chain = first.with_only_columns(*labelled).cte(recursive=True, nesting=True)

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from redrive.cleanup.columns import has_columns
-from redrive.cleanup.graph import Link, Node, Step
+from redrive.cleanup.graph import Link, Node, OwnerStep
 from redrive.cleanup.links import declared_path, lineages
 from redrive.cleanup.policy import RetentionPolicy, as_tuple
 from redrive.cleanup.references import Catalog
@@ -45,7 +45,7 @@ class Ownership:
         self._inherits: dict[str, bool] = {}
         self._steps = 0
 
-    def paths(self, node: Node) -> Iterator[tuple[Step, ...]]:
+    def paths(self, node: Node) -> Iterator[tuple[OwnerStep, ...]]:
         """Yield each path from a node's table up to a table with holds.
 
         The link by which the node was reached is left out, because the parent node is checked by itself.
@@ -57,7 +57,7 @@ class Ownership:
     def _same(self, link: Link, other: Link) -> bool:
         return set(link.pairs) == set(other.pairs) and link.parent in self._catalog.parts(other.parent)
 
-    def _extend(self, path: tuple[Step, ...]) -> Iterator[tuple[Step, ...]]:
+    def _extend(self, path: tuple[OwnerStep, ...]) -> Iterator[tuple[OwnerStep, ...]]:
         self._steps += 1
         if self._steps > MAX_STEPS:
             what = f"the rows that {self._policy.name} deletes or changes inherit legal holds by too many paths"
@@ -72,7 +72,7 @@ class Ownership:
             elif not self._closes_cycle(path, step):
                 yield from self._extend((*path, step))
 
-    def _closes_cycle(self, path: tuple[Step, ...], step: Step) -> bool:
+    def _closes_cycle(self, path: tuple[OwnerStep, ...], step: OwnerStep) -> bool:
         """Return whether a step leads back to a table on the path, as a post's reference to its latest comment does.
 
         Raises :class:`ConfigError` if the cycle has only cascades and declared children, which can nest to any depth.
@@ -89,12 +89,12 @@ class Ownership:
                 return True
         return False
 
-    def _steps_from(self, table: str) -> list[Step]:
+    def _steps_from(self, table: str) -> list[OwnerStep]:
         """Return the steps from a table that can lead to holds. Its references to itself form one step."""
         links = [link for link in self._links_from(table) if self._leads_to_holds(link.parent)]
         loops = tuple(link for link in links if self._catalog.overlap(link.parent, table))
-        steps = [Step((link,)) for link in links if link not in loops]
-        return [*steps, Step(loops, recursive=True)] if loops else steps
+        steps = [OwnerStep((link,)) for link in links if link not in loops]
+        return [*steps, OwnerStep(loops, recursive=True)] if loops else steps
 
     def _leads_to_holds(self, table: str) -> bool:
         if table not in self._inherits:

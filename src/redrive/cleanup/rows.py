@@ -19,7 +19,7 @@ from sqlalchemy.dialects.postgresql import aggregate_order_by, array
 from redrive.cleanup import times
 from redrive.cleanup.columns import NUMBERS, TEXT, any_row, condition, equal, is_typed, parameter, read, table_of, uncut
 from redrive.cleanup.conditions import Conditions
-from redrive.cleanup.graph import Graph, Node, Step
+from redrive.cleanup.graph import Graph, Node, OwnerStep
 from redrive.cleanup.joins import Test, joined, owners
 from redrive.cleanup.policy import Child, RetentionPolicy, as_tuple
 from redrive.cleanup.schema import read_schema
@@ -114,7 +114,7 @@ class Rows:
         paths = [path.steps for path in self.graph.tenant_paths(node)]
         for owner in node.owners:
             paths += [owner.path, *(owner.path + path.steps for path in self.graph.tenant_paths(owner))]
-        reached: dict[tuple[Step, ...], tuple[sa.FromClause, Test]] = {(): (table, which)}
+        reached: dict[tuple[OwnerStep, ...], tuple[sa.FromClause, Test]] = {(): (table, which)}
         for prefix in dict.fromkeys(path[: length + 1] for path in paths for length in range(len(path))):
             parent, test = reached[prefix] = owners(self.graph, prefix[-1], *reached[prefix[:-1]])
             yield _locked(sa.select(1).select_from(parent).where(test), shared=True)

@@ -11,7 +11,7 @@ from sqlalchemy import Connection
 from redrive._compat import lazy_names
 from redrive.cleanup import identifiers, validation
 from redrive.cleanup.columns import has_columns
-from redrive.cleanup.graph import Graph, Link, Node, Owner, Protection, Reference, Retention, Step, TenantPath
+from redrive.cleanup.graph import Graph, Link, Node, Owner, OwnerStep, Protection, Reference, Retention, TenantPath
 from redrive.cleanup.links import declared_path, tenant_path
 from redrive.cleanup.ownership import Ownership
 from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold, Via, as_tuple
@@ -270,7 +270,7 @@ class _Builder:
             raise ConfigError(what, param="tenant", hint="use the same tenant in all of them")
         return protection
 
-    def _inherited(self, node: Node, steps: tuple[Step, ...], declared: _Declaration) -> Protection:
+    def _inherited(self, node: Node, steps: tuple[OwnerStep, ...], declared: _Declaration) -> Protection:
         """Resolve a hold source on the owners of a node's rows.
 
         If both tenant columns have the same name, owners are expected to belong to the batch's tenant, so that a new
