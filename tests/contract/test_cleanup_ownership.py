@@ -16,6 +16,9 @@ from redrive.cleanup.policy import Holds
 
 pytestmark = pytest.mark.promise("sweep-keeps-what-is-held")
 
+BLOCKED_BY_ME = sa.text(
+    "SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY(pg_blocking_pids(pid))"
+)
 HOLD_TABLE = {"table": "hold", "object": "ticket", "tenant": "tenant"}
 TICKETS = {**NOTES, "table": "ticket", "holds": [FLAG, HOLD_TABLE]}
 
@@ -154,16 +157,33 @@ def test_a_batch_waits_for_an_uncommitted_inherited_hold(swept_postgres: Swept, 
     notes(swept, "thread INTEGER REFERENCES thread", 3)
     columns = "note INTEGER REFERENCES note ON DELETE SET NULL, ticket INTEGER REFERENCES ticket"
     table(swept, "message", columns, (1, 4), indexes=("note",))
-    waiting = sa.text(
-        "SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY(pg_blocking_pids(pid))"
-    )
     with swept.app(notes=NOTES, tickets=TICKETS) as app:
         name = app.sweeps.run("notes").id
         worker = threading.Thread(target=app.run, kwargs={"burst": True})
         with swept.engine.begin() as db:
             db.exec_driver_sql(RACES[race])
             worker.start()
-            until(lambda: db.scalar(waiting) or not worker.is_alive())
+            until(lambda: db.scalar(BLOCKED_BY_ME) or not worker.is_alive())
         worker.join()
         view = app.sweeps.show(name)
     assert (swept.notes(), view.held, view.open) == ([1], 1, 0)
+
+
+@pytest.mark.promise("sweep-never-overtakes-a-hold")
+def test_a_batch_locks_an_ancestor_that_joined_the_chain_while_it_waited(swept_postgres: Swept) -> None:
+    swept = swept_postgres
+    rows = ((number, up, FUTURE, False) for number, up in ((1, None), (2, None), (3, 2)))
+    table(swept, "folder", f"{ID}, up INTEGER REFERENCES folder, at TIMESTAMP, held BOOLEAN", *rows, indexes=("up",))
+    notes(swept, "folder INTEGER REFERENCES folder", 3)
+    with swept.app(notes=NOTES, folders={**NOTES, "table": "folder", "tenant": False, "holds": FLAG}) as app:
+        name = app.sweeps.run("notes").id
+        worker = threading.Thread(target=app.run, kwargs={"burst": True})
+        with swept.engine.begin() as holder:
+            holder.exec_driver_sql("UPDATE folder SET held = true WHERE id = 1")
+            with swept.engine.begin() as mover:
+                mover.exec_driver_sql("UPDATE folder SET up = 1 WHERE id = 2")
+                worker.start()
+                until(lambda: mover.scalar(BLOCKED_BY_ME))
+            until(lambda: holder.scalar(BLOCKED_BY_ME) or not worker.is_alive())
+        worker.join()
+        assert (swept.notes(), app.sweeps.show(name).held) == ([1], 1)

@@ -38,23 +38,55 @@ def records(swept):
     return swept
 
 
+def kept_by_hold_on_note_1(app, swept, sweep):
+    """Return the IDs that a sweep's archive keeps under the hold, and check that releasing it erases everything."""
+
+    def erase():
+        for _ in range(3):  # a record may wait for its parent's erasure
+            end_undo_period(swept)
+            upkeep(app)
+
+    swept.do("INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
+    erase()
+    ids = sorted(row["row"]["id"] for row in app.sweeps.export(sweep))
+    swept.do("DELETE FROM hold")
+    erase()
+    assert swept.count("redrive_archive_part") == 0
+    return ids
+
+
 @pytest.mark.full_except("postgres")
 @pytest.mark.parametrize("swept_tables", [["files", "notes"], ["files", "lines"], ["files", "lines", "notes"]], ids=str)
 def test_a_later_hold_keeps_descendants_in_every_archive(records, swept_tables):
     with records.app(**POLICIES) as app:
         sweeps = [run_sweep(app, name) for name in swept_tables]
-        records.do("INSERT INTO hold VALUES (1, 'acme', 1, NULL)")
+        assert kept_by_hold_on_note_1(app, records, sweeps[0]) == [100]
 
-        def erase():
-            for _ in sweeps:  # a record may wait for its parent's erasure
-                end_undo_period(records)
-                upkeep(app)
 
-        erase()
-        assert [row["row"]["id"] for row in app.sweeps.export(sweeps[0])] == [100]
-        records.do("DELETE FROM hold")
-        erase()
-        assert records.count("redrive_archive_part") == 0
+@pytest.mark.full_except("sqlite")
+def test_a_later_hold_passes_through_an_archive_whose_policy_names_tenants_differently(records):
+    records.do("ALTER TABLE file ADD region TEXT DEFAULT 'eu'")
+    with records.app(**{**POLICIES, "files": {**POLICIES["files"], "tenant": "region"}}) as app:
+        sweeps = [run_sweep(app, name) for name in ("files", "notes")]
+        assert kept_by_hold_on_note_1(app, records, sweeps[0]) == [100]
+
+
+@pytest.mark.full_except("postgres")
+@pytest.mark.parametrize("swept_tables", [["authors"], ["authors", "lines"], ["authors", "notes"]], ids=str)
+def test_a_later_hold_keeps_the_record_that_a_held_row_referred_to(records, swept_tables):
+    with records.app(**POLICIES) as app:
+        sweeps = [run_sweep(app, name) for name in swept_tables]
+        assert kept_by_hold_on_note_1(app, records, sweeps[0]) == [7, 10]
+
+
+@pytest.mark.full_except("sqlite")
+def test_a_later_hold_passes_between_the_records_of_one_batch(swept):
+    swept.make()
+    add_notes(swept, 1, 2, 3, 4)
+    swept.do("ALTER TABLE note ADD up INTEGER", "UPDATE note SET up = id - 1 WHERE id IN (2, 3)")
+    replies = {**ARCHIVED, "where": "id < 0", "children": [{"table": "note", "column": "up"}]}
+    with swept.app(notes=ARCHIVED, replies=replies) as app:
+        assert kept_by_hold_on_note_1(app, swept, run_sweep(app)) == [1, 2, 3]
 
 
 @pytest.mark.full_except("postgres")

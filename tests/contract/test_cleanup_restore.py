@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from tests.contract.archive_support import ARCHIVED, AT, add_lines, add_notes, contents, run_sweep
-from tests.contract.swept_support import Swept
+from tests.contract.swept_support import POLICY, Swept
 
 from redrive import Redrive
 from redrive.cleanup.batch import take
@@ -228,16 +228,23 @@ def test_a_reference_that_the_application_changed_is_left_alone(swept: Swept) ->
         assert ["keyless" in finding.what for finding in app.sweeps.check() if finding.stops] == [True]
 
 
-@pytest.mark.full
-def test_no_row_is_lost_to_a_cascade_that_is_newer_than_the_cached_schema(swept: Swept) -> None:
+@pytest.mark.parametrize("policy", [ARCHIVED, {**POLICY, "holds": False}], ids=["archive", "plain"])
+@pytest.mark.full_except("sqlite-plain", "postgres-archive")
+def test_a_batch_is_rolled_back_if_a_cascade_is_newer_than_the_cached_schema(swept: Swept, policy: Any) -> None:
     swept.make()
-    add_notes(swept, 1)
-    with swept.app(notes=ARCHIVED) as app:
+    add_notes(swept, 1, 2)
+    swept.do("UPDATE note SET at = '2999-01-01' WHERE id = 2")
+    add_lines(swept, 2)
+    with swept.app(notes=policy) as app:
         sweep = app.sweeps.run("notes", AT).id
-        add_lines(swept, 1)
+        swept.do("ALTER TABLE line ADD quoted INTEGER REFERENCES note ON DELETE CASCADE", "UPDATE line SET quoted = 1")
         with pytest.raises(ConfigError):
             run_batch(app, sweep, "acme", 10)
-    assert swept.notes("line") == [10]
+        assert swept.notes("line") == [20]
+        run_batch(app, sweep, "acme", 10)
+        assert swept.notes("line") == []
+        if "archive" in policy:
+            assert sorted(row["row"]["id"] for row in app.sweeps.export(sweep)) == [1, 20]
 
 
 @pytest.mark.full_except("sqlite")

@@ -15,7 +15,7 @@ from sqlalchemy.dialects.postgresql import array
 from sqlalchemy.sql.elements import quoted_name
 
 from redrive.cleanup import outbox
-from redrive.cleanup.archive_format import Layout, Part, Row, dump_rows, live_columns, query_catalog, use_exact_text
+from redrive.cleanup.archive_format import Layout, Part, Row, dump_rows, live_columns, use_exact_text
 from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
 from redrive.cleanup.columns import TEXT
 from redrive.cleanup.graph import Graph, Link, Node, TenantPath
@@ -82,18 +82,10 @@ class Archiver:
             for job in self._jobs:
                 outbox.add(self._db, self._origin, job, self._job_rows.values())
             return
-        self._check_dependent_tables()
         expires_at = own_time(self._db) + self._policy.archive_us
         jobs = [asdict(job) for job in self._jobs] or None
         batch = {"id": self._id, "swept_table": self._graph.root.table, "records": records, "after_delete": jobs}
         self._db.execute(sa.insert(ARCHIVE), {**batch, **self._origin, "expires_at": expires_at, "due_at": expires_at})
-
-    def _check_dependent_tables(self) -> None:
-        """Raise :class:`ConfigError` if the deletions may have reached a table that is newer than the graph."""
-        for table in dict.fromkeys(node.table for node in self._graph.nodes):
-            for dependent in set(query_catalog(self._db, "dependent_tables", table).scalars()) - set(self._graph.types):
-                what = f"{dependent} has a new foreign key to {table}; the batch is retried so that it is archived too"
-                raise ConfigError(what, param="archive", hint="workers notice schema changes within a minute")
 
     def _copy_resets(self, node: Node, table: Any, which: Any, parameters: dict[str, Any]) -> None:
         """Copy the references that ON DELETE SET NULL and SET DEFAULT are about to reset."""

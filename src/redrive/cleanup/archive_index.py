@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
 from typing import Any
 
 import sqlalchemy as sa
@@ -19,45 +20,67 @@ from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
 _Key = tuple[str, ...]
 
 
+@dataclass
+class _TableKeys:
+    """The archived keys of one table."""
+
+    batch_by_key: dict[_Key, str] = field(default_factory=dict)
+    indexed_batches: set[str] = field(default_factory=set)
+    batch_count: int = 0
+    """The number of archived batches of all tables when the keys were last read."""
+
+
 class ArchiveIndex:
-    """The keys of archived rows. Each table's keys are read once, when they are first needed.
+    """The keys of archived rows in one database. Each batch is indexed once, when its table is first searched."""
 
-    ``where`` limits the search to some archived batches.
-    """
+    def __init__(self) -> None:
+        self._tables = defaultdict[tuple[str, _Key], _TableKeys](_TableKeys)
 
-    def __init__(self, *where: sa.ColumnElement[bool]) -> None:
-        self._where = where
-        self._batches: dict[tuple[str, _Key], dict[_Key, str]] = {}
+    def find(
+        self, db: Connection, table: str, columns: Sequence[str], references: Sequence[Iterable[Any]]
+    ) -> list[str | None]:
+        """Return for each reference the ID of a batch that still has a deleted row with those values, or None."""
+        if not references:
+            return []
+        keys = list(map(text_key, references))
+        candidates = list(map(self._refresh(db, table, columns).get, keys))
+        remaining = {batch: _keys_in(db, batch, table, columns) for batch in set(candidates) if batch}
+        return [
+            batch if batch and key in remaining[batch] else None for key, batch in zip(keys, candidates, strict=True)
+        ]
 
-    def find(self, db: Connection, table: str, columns: Sequence[str], values: Iterable[Any]) -> str | None:
-        """Return the ID of an archived batch that has a deleted row with these values, or None."""
-        source = table, tuple(columns)
-        if source not in self._batches:
+    def _refresh(self, db: Connection, table: str, columns: Sequence[str]) -> dict[_Key, str]:
+        """Index the batches that were archived since the last search. Rows of ``ARCHIVE`` are only ever added."""
+        keys = self._tables[table, tuple(columns)]
+        batch_count = db.execute(sa.select(sa.func.count()).select_from(ARCHIVE)).scalar_one()
+        if batch_count != keys.batch_count:
             has_table = ARCHIVE_PART.c.layout.contains(json.dumps({"table": table})[1:-1], autoescape=True)
-            batches = sa.select(ARCHIVE.c.id).join(ARCHIVE_PART, ARCHIVE_PART.c.archive == ARCHIVE.c.id)
-            self._batches[source] = {
-                _key(row): batch
-                for batch in db.scalars(batches.where(has_table, *self._where).distinct()).all()
-                for part in _deleted_parts(db, batch, table, columns)
-                for row in part.values(columns)
-            }
-        return self._batches[source].get(_key(values))
+            batches = sa.select(ARCHIVE.c.id).where(
+                ARCHIVE.c.id.in_(sa.select(ARCHIVE_PART.c.archive).where(has_table))
+            )
+            for batch in db.scalars(batches.order_by(ARCHIVE.c.number)).all():
+                if batch not in keys.indexed_batches:
+                    keys.batch_by_key.update(dict.fromkeys(_keys_in(db, batch, table, columns), batch))
+                    keys.indexed_batches.add(batch)
+            keys.batch_count = batch_count
+        return keys.batch_by_key
 
     def relink(self, db: Connection, resets: Part) -> int:
         """Set references back in rows that were archived after the reset. Returns the number of rows changed."""
         table, row_key, link = resets.layout.table, resets.layout.row_key or (), resets.layout.link
         by_batch = defaultdict[str, dict[_Key, tuple[Any, ...]]](dict)
-        for key, reference in zip(resets.values(row_key), resets.values(link), strict=True):
-            if (batch := self.find(db, table, row_key, key)) is not None:
-                by_batch[batch][_key(key)] = reference
+        keys = resets.values(row_key)
+        for key, reference, batch in zip(keys, resets.values(link), self.find(db, table, row_key, keys), strict=True):
+            if batch is not None:
+                by_batch[batch][text_key(key)] = reference
         changed = 0
         for batch, references in sorted(by_batch.items()):
             db.execute(sa.select(ARCHIVE.c.id).where(ARCHIVE.c.id == batch).with_for_update())
-            for part in _deleted_parts(db, batch, table, (*row_key, *link)):
+            for part in deleted_parts(load_parts(db, batch), table, (*row_key, *link)):
                 replacements = {
-                    index: references[_key(key)]
+                    index: references[text_key(key)]
                     for index, (key, current) in enumerate(zip(part.values(row_key), part.values(link), strict=True))
-                    if _key(key) in references and None in current
+                    if text_key(key) in references and None in current
                 }
                 if replacements:
                     stored = ARCHIVE_PART.c.archive == batch, ARCHIVE_PART.c.position == part.position
@@ -67,14 +90,20 @@ class ArchiveIndex:
         return changed
 
 
-def _deleted_parts(db: Connection, batch: str, table: str, columns: Sequence[str]) -> list[Part]:
-    """Return a batch's parts with deleted rows of a table, if they have these columns."""
+def deleted_parts(parts: Iterable[Part], table: str, columns: Sequence[str]) -> list[Part]:
+    """Return the parts with deleted rows of a table, if they have these columns."""
     return [
         part
-        for part in load_parts(db, batch)
+        for part in parts
         if part.layout.deleted and part.layout.table == table and set(columns) <= set(part.layout.columns)
     ]
 
 
-def _key(values: Iterable[Any]) -> _Key:
+def _keys_in(db: Connection, batch: str, table: str, columns: Sequence[str]) -> set[_Key]:
+    parts = deleted_parts(load_parts(db, batch), table, columns)
+    return {text_key(values) for part in parts for values in part.values(columns)}
+
+
+def text_key(values: Iterable[Any]) -> _Key:
+    """Return a key in a form that is the same for a row and for references to it."""
     return tuple(map(str, values))

@@ -179,6 +179,10 @@ class Graph:
     is_postgres: bool
     expression_types: Mapping[tuple[str, str], TypeEngine[Any]] = field(default_factory=dict)
     """The types of ``age`` expressions, by table and SQL text."""
+    deleted_tables: tuple[str, ...] = ()
+    """The tables and partitions from which rows are deleted."""
+    cascades: frozenset[tuple[str, str]] = frozenset()
+    """The database's foreign keys with an ON DELETE action, read before the graph was built."""
 
     def age_type(self, policy: RetentionPolicy, table: str) -> TypeEngine[Any]:
         """Return the type of a policy's ``age`` in one of the tables."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -213,6 +214,13 @@ class Catalog:
         if self.is_postgres:
             return key
         return replace(key, referred=tuple(_spelled(name, list(self.columns(key.to))) for name in key.referred))
+
+
+def read_cascades(db: Connection, tables: Sequence[str] | None = None) -> frozenset[tuple[str, str]]:
+    """Return the table and identity of each foreign key with an ON DELETE action on ``tables``, or on any table."""
+    dialect = dialect_of(db)
+    names = tables and json.dumps([quoted(name) if dialect == "postgres" else split_name(name)[1] for name in tables])
+    return frozenset(map(tuple, db.execute(statement("cascades", dialect), {"tables": names})))
 
 
 def _spelled(name: str, known: Sequence[str]) -> str:

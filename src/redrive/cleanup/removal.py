@@ -13,9 +13,11 @@ from redrive.cleanup.archive import Archiver
 from redrive.cleanup.archive_tables import tables_for
 from redrive.cleanup.graph import Node
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.cleanup.rows import Asked, Rows, key_of, key_text
+from redrive.cleanup.references import read_cascades
+from redrive.cleanup.rows import Asked, Rows, acquire, key_of, key_text
 from redrive.cleanup.scope import Key, Place, Scope
 from redrive.cleanup.tables import keeping_locks
+from redrive.errors import ConfigError
 
 
 class NotDone(Exception):
@@ -56,9 +58,22 @@ def remove(
     """Apply the policy's action to the next removable rows.
 
     With ``archive`` or ``after_delete``, also record them under the ID ``sweep``, which is then required.
+    Raises :class:`ConfigError` if the deletion may have cascaded along a foreign key that is newer than ``rows``.
     """
     if tables_for(policy) and not sweep:
         raise ValueError("a policy with archive or after_delete needs the sweep's ID")
+    removed = _remove(db, rows, policy, scope, size, secret, sweep)
+    if removed.chosen and rows.graph.deleted_tables:  # the deletion's locks keep further keys from being added
+        for table, _ in read_cascades(db, rows.graph.deleted_tables) - rows.graph.cascades:
+            rows.outdated = True
+            problem = f"{table} has a new foreign key, so the batch was rolled back"
+            raise ConfigError(problem, param="cleanup", hint="the next attempt reads the schema again")
+    return removed
+
+
+def _remove(
+    db: Connection, rows: Rows, policy: RetentionPolicy, scope: Scope, size: int, secret: str, sweep: str
+) -> Removed:
     asked = db.execute(*first_statement(db, rows, policy, scope, size, secret))
     if rows.graph.single_statement and not tables_for(policy):
         chosen, last, count, ids, due = asked.one()
@@ -69,7 +84,7 @@ def remove(
     keys, children = [key_of(place[1:]) for place in found], 0
     if rows.graph.is_postgres and not rows.graph.single_statement:
         for lock in rows.locks:
-            db.execute(lock, rows.parameters(scope, keys)).all()
+            acquire(db, lock, rows.parameters(scope, keys))
         keys = _keys(db, rows.still(scope, keys=keys))
     if policy.function is not None and keys:
         with keeping_locks(db):

@@ -138,7 +138,8 @@ class BatchRestore:
             if key.action == "SET NULL":
                 values = part.values(key.columns)
                 orphans = self._try_select(partial(self._orphans, part, key))
-                lost = [i for i in orphans if self._index.find(self._db, key.to, key.referred, values[i]) is None]
+                batches = self._index.find(self._db, key.to, key.referred, [values[i] for i in orphans])
+                lost = [i for i, batch in zip(orphans, batches, strict=True) if batch is None]
                 part = part.with_values(key.columns, dict.fromkeys(lost, [None] * len(key.columns)))
         return part
 

@@ -63,6 +63,8 @@ class Rows:
         self.graph = self.schema = graph = schema
         self.policy = policy
         self.conditions = Conditions(graph)
+        self.outdated = False
+        """Whether a batch has found that the schema has changed since it was read."""
         self.built: dict[tuple[object, ...], Any] = {}
         self._table = self.conditions.table
         self._age = graph.age(policy, graph.root.table, self._table)
@@ -95,6 +97,7 @@ class Rows:
         """Statements that lock the other rows on which removing ``keys`` depends.
 
         These are descendants, rows whose column would be reset, owners, and the rows on the paths to their tenants.
+        Run each with :func:`acquire`.
         """
         graph, found = self.graph, []
         for node in (graph.root, *graph.locked_nodes):
@@ -105,9 +108,9 @@ class Rows:
                 which = and_(
                     self.conditions.under(node, table, which), condition(None if link.enforced else link.where)
                 )
-                found.append(_locked(sa.select(1).select_from(table).where(which)))
+                found.append(_counted(_locked(sa.select(1).select_from(table).where(which))))
             found += self.ancestor_locks(node, table, which)
-        return [sa.select(sa.func.count()).select_from(query.subquery()) for query in found]
+        return found
 
     def ancestor_locks(self, node: Node, table: sa.FromClause, which: Test) -> Iterator[Any]:
         """Yield shared locks on the owners and tenant paths of a node's rows, from the rows upwards."""
@@ -117,7 +120,11 @@ class Rows:
         reached: dict[tuple[OwnerStep, ...], tuple[sa.FromClause, Test]] = {(): (table, which)}
         for prefix in dict.fromkeys(path[: length + 1] for path in paths for length in range(len(path))):
             parent, test = reached[prefix] = owners(self.graph, prefix[-1], *reached[prefix[:-1]])
-            yield _locked(sa.select(1).select_from(parent).where(test), shared=True)
+            if prefix[-1].recursive:
+                key = _values([parent.c[name] for name in prefix[-1].links[0].referred])
+                yield _locked(sa.select(*key).where(test), shared=True).execution_options(locks_chain=True)
+            else:
+                yield _counted(_locked(sa.select(1).select_from(parent).where(test), shared=True))
 
     @built_once
     def still(self, scope: Scope) -> Any:
@@ -416,6 +423,21 @@ def key_text(key: Key) -> str:
     if isinstance(key, tuple):
         return json.dumps(list(map(str, key)), separators=(",", ":"), ensure_ascii=False)
     return str(key)
+
+
+def acquire(db: Connection, lock: Any, parameters: dict[str, Any]) -> None:
+    """Run a locking statement.
+
+    A chain of references within a table is followed as it was before the statement waited for a writer, who may have
+    redirected it. So a statement that locks a chain is repeated until it finds no other rows.
+    """
+    previous, locked = set[Any](), set(db.execute(lock, parameters))
+    while lock.get_execution_options().get("locks_chain") and locked != previous:
+        previous, locked = locked, set(db.execute(lock, parameters))
+
+
+def _counted(query: Any) -> Any:
+    return sa.select(sa.func.count()).select_from(query.subquery())
 
 
 def _locked(query: Any, *, shared: bool = False) -> Any:

@@ -15,7 +15,7 @@ from redrive.cleanup.graph import Graph, Link, Node, Owner, OwnerStep, Protectio
 from redrive.cleanup.links import declared_path, tenant_path
 from redrive.cleanup.ownership import Ownership
 from redrive.cleanup.policy import Child, Holds, RetentionPolicy, RowHold, Via, as_tuple
-from redrive.cleanup.references import Catalog, ForeignKey
+from redrive.cleanup.references import Catalog, ForeignKey, read_cascades
 from redrive.errors import ConfigError
 
 MAX_NODES: Final = 500
@@ -25,7 +25,8 @@ MAX_NODES: Final = 500
 def read_schema(db: Connection, policy: RetentionPolicy) -> Graph:
     """Build a policy's graph. Raises :class:`ConfigError` if the policy cannot run safely on this schema."""
     identifiers.ensure_registered(db)
-    return _Builder(Catalog(db), policy).build()
+    cascades = read_cascades(db)
+    return replace(_Builder(Catalog(db), policy).build(), cascades=cascades)
 
 
 def guarded_tables(db: Connection, policy: RetentionPolicy) -> list[Holds]:
@@ -89,8 +90,9 @@ class _Builder:
                 deleted = order if one.deferred else earlier
                 one.unless = [other for other in deleted if one.link.table in catalog.parts(other.table)]
         unique = catalog.is_unique(root.table, key)
+        deleted_tables = tuple({part for node in order for part in catalog.parts(node.table) if policy.deletes})
         tables = catalog.types, catalog.is_postgres, catalog.expression_types
-        return Graph(policy, root, key, unique, self._tenant, order[:-1], self._nullified, *tables)
+        return Graph(policy, root, key, unique, self._tenant, order[:-1], self._nullified, *tables, deleted_tables)
 
     # A different ``database`` setting may still mean this database. Assume so if the tables and columns exist here.
 

@@ -153,7 +153,7 @@ class Target:
     def rows(self, policy: RetentionPolicy) -> Rows:
         """Return the policy's statements. Raises :class:`ConfigError` if the policy does not fit the live schema."""
         known = self._rows.get(policy)
-        if known is None or time.monotonic() > known[0]:
+        if known is None or time.monotonic() > known[0] or known[1].outdated:
             with self.reading() as db:
                 check_installed(db, policy)
                 known = self._rows[policy] = time.monotonic() + KNOWN_S, Rows.of(db, policy)

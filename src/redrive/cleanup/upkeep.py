@@ -5,11 +5,14 @@ from __future__ import annotations
 import logging
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final
 
 import sqlalchemy as sa
 
+from redrive.cleanup.archive_index import ArchiveIndex
 from redrive.cleanup.archive_tables import are_installed
 from redrive.cleanup.erasure import erase_next
 from redrive.cleanup.outbox_relay import JobQueue, relay_next
@@ -35,8 +38,9 @@ class Upkeep:
         Policies take turns, and an error in one is logged without stopping the others.
         """
         active, worked = [policy for policy in self._policies.values() if self._try(policy, self._is_needed)], False
+        step = partial(self._step, defaultdict(ArchiveIndex))
         while active and not stop.is_set():
-            active = [policy for policy in active if self._try(policy, self._step)]
+            active = [policy for policy in active if self._try(policy, step)]
             worked = worked or bool(active)
         return worked
 
@@ -47,8 +51,8 @@ class Upkeep:
         with target.reading() as db:
             return are_installed(db)
 
-    def _step(self, target: Target, policy: RetentionPolicy) -> bool:
-        return relay_next(target, [policy.name], self._queue) or erase_next(target, policy)
+    def _step(self, indexes: Mapping[Target, ArchiveIndex], target: Target, policy: RetentionPolicy) -> bool:
+        return relay_next(target, [policy.name], self._queue) or erase_next(target, policy, indexes[target])
 
     def _try(self, policy: RetentionPolicy, step: Callable[[Target, RetentionPolicy], bool]) -> bool:
         try:

@@ -18,16 +18,6 @@ FROM pragma_table_xinfo(:name) WHERE hidden <> 1 ORDER BY cid
 SELECT set_config('extra_float_digits', '3', true), set_config('intervalstyle', 'postgres', true),
     set_config('bytea_output', 'hex', true)
 
--- name: dependent_tables (postgres)
--- The tables whose rows a foreign key deletes or resets when a row of this table is deleted.
-SELECT replace(CAST(CAST(conrelid AS regclass) AS text), '"', '') FROM pg_constraint
-WHERE contype = 'f' AND confrelid = to_regclass(:name) AND confdeltype IN ('c', 'n', 'd') AND conparentid = 0
-
--- name: dependent_tables (sqlite)
-SELECT child.name FROM sqlite_master AS child, pragma_foreign_key_list(child.name) AS foreign_key
-WHERE child.type = 'table' AND foreign_key."table" = :name COLLATE NOCASE
-    AND foreign_key.on_delete IN ('CASCADE', 'SET NULL', 'SET DEFAULT')
-
 -- name: archived_rows
 -- This statement and the following ones are templates.
 SELECT {columns} FROM {source}

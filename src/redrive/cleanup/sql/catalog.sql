@@ -23,3 +23,17 @@ SELECT list.name, list."unique", info.name
 FROM pragma_index_list(:name) AS list, pragma_index_info(list.name) AS info
 WHERE NOT list.partial
 ORDER BY list.name, info.seqno
+
+-- name: cascades (postgres)
+-- The foreign keys that delete or reset rows when a row of the listed tables, or of any table, is deleted.
+SELECT replace(CAST(CAST(conrelid AS regclass) AS text), '"', ''), CAST(oid AS text) FROM pg_constraint
+WHERE contype = 'f' AND confdeltype IN ('c', 'n', 'd') AND conparentid = 0 AND (
+    CAST(:tables AS json) IS NULL
+    OR confrelid = ANY (ARRAY(SELECT to_regclass(name) FROM json_array_elements_text(CAST(:tables AS json)) AS name))
+)
+
+-- name: cascades (sqlite)
+SELECT child.name, json_array(foreign_key."from", foreign_key."table", foreign_key.on_delete)
+FROM sqlite_master AS child, pragma_foreign_key_list(child.name) AS foreign_key
+WHERE child.type = 'table' AND foreign_key.on_delete IN ('CASCADE', 'SET NULL', 'SET DEFAULT')
+    AND (:tables IS NULL OR foreign_key."table" COLLATE NOCASE IN (SELECT value FROM json_each(:tables)))

@@ -1,0 +1,185 @@
+"""Find the archived records that legal holds protect from erasure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+
+from redrive.cleanup import holds
+from redrive.cleanup.archive_format import ROW_NUMBER, Layout, Part, RecordKey, live_columns
+from redrive.cleanup.archive_index import ArchiveIndex, deleted_parts, text_key
+from redrive.cleanup.columns import any_row, on_row
+from redrive.cleanup.conditions import Test
+from redrive.cleanup.graph import Graph, Link, Node, Owner, OwnerStep, Protection
+from redrive.cleanup.joins import any_owner
+from redrive.cleanup.policy import Holds, RowHold
+from redrive.cleanup.rows import Rows, acquire
+from redrive.cleanup.scope import Scope
+from redrive.errors import ConfigError
+
+
+class ArchiveHolds:
+    """Evaluates holds for one archived batch. The caller has acquired the guard."""
+
+    def __init__(self, db: Connection, rows: Rows, archive: Any, parts: list[Part], index: ArchiveIndex) -> None:
+        self._db, self._rows, self._archive, self._parts, self._index = db, rows, archive, parts, index
+        self._dependants = defaultdict[RecordKey, set[RecordKey]](set)
+        """For each record, the records of this batch that inherit its holds."""
+
+    def held_records(self) -> set[RecordKey]:
+        """Return the records that must not be erased. Raises :class:`ConfigError` if holds cannot be evaluated."""
+        held = {record for part in self._parts for record in self._held_in(part)}
+        pending = list(held)
+        while pending:
+            heirs = self._dependants[pending.pop()] - held
+            held |= heirs
+            pending += heirs
+        return held
+
+    def _held_in(self, part: Part) -> Iterator[RecordKey]:
+        """Yield the records in which a row of ``part`` is under a legal hold."""
+        db, rows, graph, layout = self._db, self._rows, self._rows.graph, part.layout
+        live = live_columns(db, layout.table)
+        nodes = self._deleted_nodes(layout, bool(live)) if layout.deleted else _reset_nodes(graph, layout)
+        # A hold may refer to a column that was renamed after the rows were archived.
+        unknown = set(live) - set(layout.columns) if set(layout.columns) - set(live) else set()
+        for node in nodes:
+            columns = [sa.column(column.name, column.type) for column in graph.table(layout.table).c]
+            query = sa.text(part.as_query(db, live, [column.name for column in columns]))
+            archived = query.columns(sa.column(ROW_NUMBER), *columns).subquery("archived")
+            parameters = rows.parameters(Scope(self._archive.tenant, 0)) | part.parameters
+            numbers = sa.select(archived.c[ROW_NUMBER])
+            # An owner's own columns may hold it, and the guard does not cover those.
+            for lock in rows.ancestor_locks(node, archived, sa.true()) if node.owners and graph.is_postgres else ():
+                acquire(db, lock, parameters)
+            # Search the archives before the tables, so that a parent that is being restored is found in one of them.
+            for link in _links_to_open_holds(db, rows, node, archived, parameters):
+                if set(link.columns) <= set(layout.columns):
+                    has_parent = any_owner(graph, archived, [OwnerStep((link,))], lambda _: sa.true())
+                    refers = (archived.c[name].is_not(None) for name in link.columns)
+                    orphans = db.scalars(numbers.where(*refers, ~has_parent), parameters).all()
+                    yield from self._await_parents(replace(part, rows=[part.rows[i] for i in orphans]), link)
+            for test in _hold_tests(rows, node, archived, unknown):
+                yield from (part.records[number] for number in db.scalars(numbers.where(test), parameters))
+
+    def _deleted_nodes(self, layout: Layout, table_exists: bool) -> list[Node]:
+        """Return the paths to a table, preferring those by which its rows were deleted."""
+        table, policy = layout.table, self._archive.policy
+        nodes = [node for node in self._rows.graph.nodes if node.table == table]
+        if not nodes and (table_exists or table == self._archive.swept_table):
+            raise ConfigError(
+                f"policy {policy} no longer reaches {table}, so holds on its archived rows cannot be checked",
+                param="archive",
+                hint=f"add {table} to the policy again until its archives have expired",
+            )
+        return [node for node in nodes if list(node.path[-1].columns if node.path else ()) == layout.link] or nodes
+
+    def _await_parents(self, orphans: Part, link: Link) -> Iterator[RecordKey]:
+        """Yield the records whose parent is in another archived batch, and note those whose parent is in this one.
+
+        Holds cannot be followed through a deleted row, so a record waits until the parent's erasure has checked them.
+        """
+        local = {
+            text_key(key): record
+            for part in deleted_parts(self._parts, link.parent, link.referred)
+            for key, record in zip(part.values(link.referred), part.records, strict=True)
+        }
+        records, references = [], []
+        for record, reference in zip(orphans.records, orphans.values(link.columns), strict=True):
+            if (parent := local.get(text_key(reference))) is not None:
+                self._dependants[parent].add(record)
+            else:
+                records.append(record)
+                references.append(reference)
+        batches = self._index.find(self._db, link.parent, link.referred, references)
+        yield from (record for record, batch in zip(records, batches, strict=True) if batch is not None)
+
+
+def _reset_nodes(graph: Graph, layout: Layout) -> list[Node]:
+    """Return nodes for archived references, which are owned by the surviving rows that contained them."""
+    row_key = tuple(layout.row_key or ())
+    same_row = OwnerStep((Link(layout.table, row_key, layout.table, row_key),))
+    nodes = []
+    for node in graph.affected_nodes[len(graph.nodes) :]:
+        is_source = node.table == layout.table and list(node.path[-1].columns) == layout.link
+        if is_source and set(row_key) <= set(graph.types[node.table]):
+            owners = [Owner((), tuple(node.protections)), *node.owners]
+            owners = [replace(owner, path=(same_row, *owner.path)) for owner in owners]
+            nodes.append(Node(node.table, node.path, declared=False, owners=owners))
+    return nodes
+
+
+def _links_to_open_holds(
+    db: Connection, rows: Rows, node: Node, archived: sa.FromClause, parameters: dict[str, Any]
+) -> set[Link]:
+    """Return the links to a node's parents through which the tenant's open holds may pass down.
+
+    A link is left out if its own columns are enough to match the holds, as in :func:`_sources`.
+    """
+    links: set[Link] = set()
+    for owner in node.owners:
+        for protection in owner.protections:
+            unmatched = {link for link in owner.path[0].links if not _is_named_by(owner, protection, link)}
+            if unmatched - links and db.scalar(
+                sa.select(_has_open_hold(rows, owner, protection, archived)), parameters
+            ):
+                links |= unmatched
+    return links
+
+
+def _has_open_hold(rows: Rows, owner: Owner, protection: Protection, archived: sa.FromClause) -> Test:
+    """Test whether a source holds anything of the batch's tenant. Holds on rows are tested across all tenants."""
+    source = protection.holds
+    if isinstance(source, RowHold):
+        table = rows.graph.table(owner.table)
+        return any_row(table, holds.flagged(source, table, protection.unit))
+    cases = holds.open_holds(rows.graph, source, protection.unit)
+    if protection.tenant is not None:
+        return any_row(cases, sa.true())
+    return any_row(cases, holds.applies_to(source, cases, rows.conditions.tenant_of(archived, None, fold=True)))
+
+
+def _is_named_by(owner: Owner, protection: Protection, link: Link) -> bool:
+    """Return whether a source's holds name the owner by columns that ``link`` repeats in the owned row."""
+    is_parent = len(owner.path) == 1 and not owner.path[0].recursive
+    return is_parent and bool(protection.names) and set(protection.names) <= set(link.referred)
+
+
+def _hold_tests(rows: Rows, node: Node, archived: sa.FromClause, unknown: set[str]) -> Iterator[Test]:
+    """Yield the conditions under which an archived row is held, directly or through a row that owns it.
+
+    A source that refers to an ``unknown`` column protects the row while it has any open hold for the tenant.
+    """
+    for protection, applies in _sources(node, archived):
+        if isinstance(protection.holds, Holds):
+            tenant = rows.conditions.tenant_of(archived, protection.tenant, fold=True)
+            unmatchable = not unknown.isdisjoint(protection.names)
+            source = replace(protection.holds, object=None) if unmatchable else protection.holds
+            for test in holds.held(rows.graph, node, replace(protection, holds=source), archived, tenant):
+                yield sa.and_(applies, test)
+    for owner in node.owners:
+        for protection in owner.protections:
+            yield any_owner(rows.graph, archived, owner.path, partial(rows.conditions.is_held, owner, protection))
+
+
+def _sources(node: Node, archived: sa.FromClause) -> Iterator[tuple[Protection, Test]]:
+    """Yield the hold sources that can be matched with an archived row's own values, each with its precondition.
+
+    They include holds on the key of the row's parent, which apply even if another sweep has deleted the parent.
+    """
+    for protection in node.protections:
+        yield protection, sa.true()
+    for owner in node.owners:
+        for link in owner.path[0].links if len(owner.path) == 1 else ():
+            referring = {referred: own for own, referred in link.pairs}
+            for protection in owner.protections:
+                if protection.names and set(protection.names) <= set(referring):
+                    names = tuple(referring[name] for name in protection.names)
+                    refers = sa.and_(on_row(link.where, archived), *(archived.c[name].is_not(None) for name in names))
+                    yield replace(protection, names=names, tenant=None), refers
