@@ -271,3 +271,16 @@ def test_children_get_jobs_when_they_are_deleted_with_their_parent(swept: Swept,
         end_undo_period(swept)
         app.run(burst=True)
     assert sorted(calls) == [("remove-files", {"id": 10}), ("unindex", {"id": 1})]
+
+
+@pytest.mark.full_except("postgres")
+def test_check_reports_the_archives_of_a_renamed_policy(swept: Swept) -> None:
+    swept.make()
+    add_notes(swept, 1, 2)
+    with swept.app(notes=ARCHIVED) as app:
+        run_sweep(app)
+        usual = len(app.sweeps.check())
+    with swept.app(memos=ARCHIVED) as app:
+        findings = app.sweeps.check()
+    assert len(findings) == usual + 1
+    assert "[cleanup.notes]" in findings[-1].hint

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+import sqlalchemy as sa
 from sqlalchemy import Connection
 
 from redrive.cleanup.archive import resolve_jobs, row_key_of
-from redrive.cleanup.archive_tables import tables_for
+from redrive.cleanup.archive_tables import ARCHIVE, are_installed, tables_for
 from redrive.cleanup.check import Finding
 from redrive.cleanup.graph import Graph
 from redrive.cleanup.policy import AfterDelete, RetentionPolicy
@@ -29,6 +30,23 @@ def findings(db: Connection, policy: RetentionPolicy) -> list[Finding]:
     except ConfigError as exc:
         return [Finding(policy.name, True, exc.message, exc.hint)]
     return [Finding(policy.name, *problem) for problem in missing(db, _needs(graph, jobs))]
+
+
+def abandoned(db: Connection, policy: RetentionPolicy) -> list[Finding]:
+    """Return a note for each removed or renamed policy whose archives of this policy's database are never erased."""
+    if not are_installed(db) or any(missing(db, [Need(ARCHIVE.name, "SELECT", "read archives")])):
+        return []
+    configured = [policy.name, *(peer.name for peer in policy.peers)]
+    remaining = sa.select(ARCHIVE.c.policy, sa.func.sum(ARCHIVE.c.records)).group_by(ARCHIVE.c.policy)
+    return [
+        Finding(
+            policy.name,
+            False,
+            f"{records:,} archived records of {name} are not erased, because that policy is not configured here",
+            f"add [cleanup.{name}] again with enabled = false, until redrive sweep show reports that they are erased",
+        )
+        for name, records in db.execute(remaining.where(ARCHIVE.c.records > 0, ARCHIVE.c.policy.not_in(configured)))
+    ]
 
 
 def _needs(graph: Graph, jobs: Iterable[AfterDelete]) -> Iterator[Need]:

@@ -200,11 +200,15 @@ class Sweeps:
     def check(self, policy: str | None = None, *, actor: str = "library") -> Sequence[Finding]:
         """Check one policy, or all of them, against the live schema. See also :meth:`impact`."""
         found: list[Finding] = []
+        checked: set[Target] = set()
         for rule in self._policies.values() if policy is None else [self._rule(policy)]:
             with self._targets.of(rule).trying() as db:
                 findings = list(look(db, rule))
                 if not any(finding.stops for finding in findings):
                     findings += archive_check.findings(db, rule)
+                if self._targets.of(rule) not in checked:
+                    findings += archive_check.abandoned(db, rule)
+            checked.add(self._targets.of(rule))
             found += findings
         return found
 
