@@ -1,0 +1,143 @@
+"""Generate the lists in the guides that would otherwise go stale.
+
+``tools/reference.py`` replaces each ``<!-- generated: manual_list NAME -->`` block with the list NAME. The entries come
+from the code. Only their descriptions are written here, and an entry without one is an error.
+"""
+
+from __future__ import annotations
+
+import ast
+import importlib
+import re
+import tomllib
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+LIST_PAGES = ("api.md", "audit.md", "first-job.md")
+
+EXTRAS = {
+    "asyncio": "Async SQLAlchemy sessions on SQLite",
+    "bullmq": "BullMQ [queues](queues.md)",
+    "console": "The web console and the REST API server",
+    "otel": "OpenTelemetry tracing",
+    "postgres": "PostgreSQL",
+    "rabbitmq": "RabbitMQ",
+    "redis": "Redis and Valkey",
+    "reload": "Restarting a worker when files change",
+    "reports": "HTML reports on retry policies",
+    "sentry": "Error reporting to Sentry",
+    "sqs": "Amazon SQS",
+    "tasks": "[Tasks](tasks.md) with typed arguments",
+}
+
+AUDIT_DETAILS = {
+    "access.refused": "The denied action | The reason",
+    "clock.repaired": "`clock` | Ledger time in microseconds",
+    "dead.confirmed dead.corrected dead.discarded": "Delivery ID or `dead letters` | The deliveries or replacement",
+    "dead.discard_approved": "Digest of the dead letters | The selection and count",
+    "deliveries.cancelled deliveries.retried": "Delivery ID or `deliveries` | The selection and count, per 1,000",
+    "delivery.cancel_requested delivery.cancelled delivery.held delivery.released": "Delivery ID | Old and new state",
+    "delivery.payload_viewed delivery.result_viewed": "Delivery ID |",
+    "destination.add destination.change": "Destination ID | Changed settings, without URL paths or header values",
+    "destination.disable destination.enable": "Destination ID | Old and new state",
+    "destination.remove": "Destination ID | Old and new name",
+    "destination.tested": "Destination ID | `ok`, `status`, `category`, `duration_us`",
+    "event_type.schema": "Event type | The schema",
+    "gate.paused gate.resumed": "Limit scope, such as `tenant acme` | The end time, and whether deliveries age",
+    "gate.trial_requested": "Destination with an open circuit breaker |",
+    "gate.unblocked": "Limit scope | The block or open circuit breaker",
+    "ledger.copied ledger.reopened": "`ledger` | The target of a copy",
+    "limit.cleared limit.set": "Limit scope | The limits",
+    "queue.import_stopped queue.imported": "`destination NAME` | The counts of each imported batch",
+    "recovery.rules": "`recovery.rules` | The approval threshold",
+    "redrive.approve redrive.done redrive.end redrive.halt redrive.plan redrive.rate redrive.reject redrive.resume "
+    "redrive.start": "Replay ID | The digest, with the state, rate or result",
+    "retention.purged": "`ledger` | Deleted counts, rules, duration, and open dead letters kept (`held`)",
+    "retention.uninstalled": "`cleanup` | The policies, and whether it was forced",
+    "schedule.paused schedule.removed schedule.resumed schedule.triggered": "`schedule NAME` | The requested runs, "
+    "and a removed schedule's handler and timing",
+    "sweep.cancelled sweep.confirmed sweep.resumed sweep.run": "`sweep POLICY:TIME` | The confirmed rows, by table",
+    "sweep.exported sweep.restore sweep.restored": "`sweep POLICY:TIME` | The tenants, and the restored counts",
+    "token.created token.revoked": "`token NAME` | Role, tenants, event types and expiry",
+}
+"""The target and recorded values of audit actions. Each key lists the actions that share a row."""
+
+AUDIT_WRITERS = {"append_audit": 3, "set_state": 6, "_audit": 0, "_audit_view": 2}
+"""The functions that write an audit entry, and the position of their action argument."""
+
+COMPUTED_ACTIONS = {
+    "f'dead.{kind}'": ("dead.confirmed", "dead.discarded"),
+    "f'destination.{action}'": ("destination.disable", "destination.enable"),
+}
+
+
+def manual_list(name: str) -> Iterator[str]:
+    """Yield the Markdown of one list."""
+    yield {"extras": extras, "audit_actions": audit_actions, "local_commands": local_commands}[name]()
+
+
+def extras() -> str:
+    """Tabulate the package's extras."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    require_descriptions("EXTRAS", project["optional-dependencies"], EXTRAS)
+    return "\n".join(["| Extra | Adds |", "|---|---|", *(f"| `{name}` | {text} |" for name, text in EXTRAS.items())])
+
+
+def audit_actions() -> str:
+    """Tabulate every action that the source writes to the audit log."""
+    actions = {action for path in (ROOT / "src" / "redrive").rglob("*.py") for action in actions_in(path)}
+    require_descriptions("AUDIT_DETAILS", actions, " ".join(AUDIT_DETAILS).split())
+    rows = [f"| `{group.replace(' ', '`, `')}` | {cells} |" for group, cells in AUDIT_DETAILS.items()]
+    return "\n".join(["| Action | Target | Recorded values |", "|---|---|---|", *rows])
+
+
+def actions_in(path: Path) -> Iterator[str]:
+    """Yield the actions that a module passes to the functions that write audit entries."""
+    source = path.read_text(encoding="utf-8")
+    if not any(writer in source for writer in AUDIT_WRITERS):
+        return
+    tree = ast.parse(source)
+    for call in ast.walk(tree):
+        if not isinstance(call, ast.Call):
+            continue
+        position = AUDIT_WRITERS.get(ast.unparse(call.func).rpartition(".")[2])
+        if position is None or position >= len(call.args):
+            continue
+        argument = call.args[position]
+        text = ast.unparse(argument)
+        if isinstance(argument, ast.JoinedStr):
+            yield from COMPUTED_ACTIONS.get(text, (text,))
+        elif text.isupper():
+            module = ".".join(path.relative_to(ROOT / "src").with_suffix("").parts)
+            yield getattr(importlib.import_module(module), text)
+        else:
+            for expression in (argument, *assigned_values(tree, text)):
+                yield from re.findall(r"'([a-z_]+\.[a-z_]+)'", ast.unparse(expression))
+
+
+def assigned_values(tree: ast.Module, variable: str) -> Iterator[ast.expr]:
+    """Yield each expression that a module assigns to a variable, alone or as part of a tuple."""
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Assign | ast.AnnAssign) and node.value is not None:
+            target = node.targets[0] if isinstance(node, ast.Assign) else node.target
+            if any(isinstance(name, ast.Name) and name.id == variable for name in ast.walk(target)):
+                yield node.value
+
+
+def local_commands() -> str:
+    """List the commands that need direct database access.
+
+    The source is the table in the test that runs every command against an API server, so the list is verified.
+    """
+    test = ast.parse((ROOT / "tests" / "acceptance" / "test_cli_remote.py").read_text(encoding="utf-8"))
+    (table,) = assigned_values(test, "AT_THE_LEDGER")
+    assert isinstance(table, ast.Dict)
+    commands = sorted(ast.literal_eval(key) for key in table.keys if key is not None)
+    return ", ".join(f"`{command}`" for command in commands) + "."
+
+
+def require_descriptions(table: str, entries: Iterable[str], described: Iterable[str]) -> None:
+    """Exit with an error unless a table in this file describes exactly the entries in the code."""
+    if difference := set(entries) ^ set(described):
+        raise SystemExit(f"tools/manual_lists.py: add to or remove from {table}: {', '.join(sorted(difference))}")
