@@ -11,7 +11,8 @@ import stat
 import subprocess
 import sys
 import time
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -62,6 +63,15 @@ def shell(script: str, folder: Path, environ: dict[str, str]) -> str:
     return done.stdout
 
 
+@contextmanager
+def running_worker(folder: Path, environ: dict[str, str]) -> Iterator[None]:
+    with subprocess.Popen([sys.executable, "-m", "redrive", "worker"], cwd=folder, env=environ) as worker:
+        try:
+            yield
+        finally:
+            worker.terminate()
+
+
 def free_port() -> int:
     with socket.socket() as sock:
         sock.bind(("127.0.0.1", 0))
@@ -88,9 +98,9 @@ def test_the_move_to_a_server_is_another_url(tmp_path: Path, environ: dict[str, 
 
 
 @pytest.mark.promise("readme-quickstart")
-def test_the_quickstart_delivers_a_signed_webhook(tmp_path: Path, environ: dict[str, str]) -> None:
+def test_the_tutorial_delivers_one_webhook_and_replays_another(tmp_path: Path, environ: dict[str, str]) -> None:
     port = str(free_port())  # the only change: 8000 may be somebody else's here
-    prepare, publish = (block.replace("8000", port) for block in examples("first-webhook", "sh"))
+    prepare, publish, fail, replay = (block.replace("8000", port) for block in examples("first-webhook", "sh"))
     shop, code = (block.replace("8000", port) for block in examples("first-webhook"))
     (tmp_path / "shop.py").write_text(shop)
     (tmp_path / "receiver.py").write_text(code)
@@ -106,40 +116,46 @@ def test_the_quickstart_delivers_a_signed_webhook(tmp_path: Path, environ: dict[
     try:
         wait_for(receiver, int(port))
         printed = shell(publish, tmp_path, environ)
+        (dead_letter,) = set(re.findall(r"dlv_[0-9a-z]{26}", shell(fail, tmp_path, environ)))
+        with running_worker(tmp_path, environ):
+            shell(replay, tmp_path, environ)
         # A request that is not signed with the secret is refused by the receiver as printed.
         assert post_unsigned(int(port)) == 401
     finally:
         receiver.terminate()
         out, errors = receiver.communicate(timeout=10)
     (delivery,) = set(re.findall(r"dlv_[0-9a-z]{26}", printed))
-    assert out.startswith(f"verified: {delivery} "), errors
-    assert json.loads(out.split(" ", 2)[2]) == {"order": "A-1", "total_cents": 4200}
+    received = [line.split(" ", 2)[1:] for line in out.splitlines()]
+    assert [(delivery_id, json.loads(body)) for delivery_id, body in received] == [
+        (delivery, {"order": "A-1", "total_cents": 4200}),
+        (dead_letter, {"order": "A-2", "total_cents": 900}),
+    ], errors
     assert re.search(rf"{delivery}.*delivered|delivered.*{delivery}", printed), printed
     timeline = shell(f"redrive delivery timeline {delivery}", tmp_path, environ)
     assert "delivered" in timeline
     assert "204" in timeline
 
 
+def test_the_webhook_example_runs_unchanged_and_repeatedly(tmp_path: Path, environ: dict[str, str]) -> None:
+    (code,) = blocks("Send a webhook", "python")
+    (tmp_path / "example.py").write_text(code)
+    printed = shell("python -W error example.py; python example.py", tmp_path, environ | {"TMPDIR": str(tmp_path)})
+    assert printed == "{'order': 'A-1', 'total_cents': 4200} signed: True\n" * 2
+
+
 def test_a_rejected_webhook_is_replayed(tmp_path: Path, environ: dict[str, str]) -> None:
-    (export,), (code,) = (blocks("Send a webhook", language) for language in ("sh", "python"))
     (replay,) = blocks("Replay dead letters", "sh")
-    secret = environ["WEBHOOK_SECRET"] = shell(export + 'echo "$WEBHOOK_SECRET"', tmp_path, environ).strip()
     with closing(Inbox()) as inbox:
         inbox.answer(404)
-        code, replaced = re.subn(r'"https://[^"]+"', f'"{inbox.url}", allow_http=True', code)
-        assert replaced == 1
-        local = f'app.address_policy = app.address_policy.build(["127.0.0.0/8"], [{inbox.port}], True)'
-        (tmp_path / "example.py").write_text(code.replace("app.init()", f"app.init()\n{local}"))
+        environ["WEBHOOK_SECRET"] = inbox.secret
         (tmp_path / "redrive.toml").write_text(
             f'allowed_private = ["127.0.0.0/8"]\nallowed_ports = [{inbox.port}]\nallow_http = true\n'
         )
-        shell("python -W error example.py", tmp_path, environ)
-        with subprocess.Popen([sys.executable, "-m", "redrive", "worker"], cwd=tmp_path, env=environ) as worker:
-            try:
-                shell(replay.rstrip() + " --yes", tmp_path, environ)
-            finally:
-                worker.terminate()
-        first, second = (verify(secret, request.headers, request.body) for request in inbox.requests)
+        add = f"redrive destination add accounting {inbox.url} --allow-http --secret env:WEBHOOK_SECRET"
+        shell(f"redrive init; {add}; redrive publish order.paid --unique; redrive worker --burst", tmp_path, environ)
+        with running_worker(tmp_path, environ):
+            shell(replay.rstrip() + " --yes", tmp_path, environ)
+        first, second = (verify(inbox.secret, request.headers, request.body) for request in inbox.requests)
     assert (first.id, first.body) == (second.id, second.body)
 
 
