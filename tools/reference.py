@@ -21,6 +21,7 @@ from typing import Any
 
 import griffe
 import typer
+from manual_lists import LIST_PAGES, manual_list  # noqa: F401 (render looks it up by name)
 from tree import report
 
 from redrive.cli.command import ALWAYS, GLOBAL, SETTINGS
@@ -31,7 +32,7 @@ from redrive.domain.outcome import Category
 from redrive.domain.policy import Policy
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGES = ("configuration.md", "cli.md", "python-api.md", "errors.md")
+PAGES = ("configuration.md", "cli.md", "python-api.md", "errors.md", *LIST_PAGES)
 PACKAGES = (
     "redrive",
     "redrive.receiver",
