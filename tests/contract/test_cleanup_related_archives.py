@@ -114,3 +114,56 @@ def test_an_optional_parent_is_cleared_only_if_it_cannot_be_restored(records):
             app.sweeps.restore(sweep, reason="mistake")
     with records.engine.connect() as db:
         assert sorted(db.exec_driver_sql("SELECT id, author FROM line")) == [(10, None), (20, 8)]
+
+
+def conflict_kinds(report):
+    return {conflict.key: conflict.kind for conflict in report.conflicts}
+
+
+@pytest.mark.full_except("sqlite")
+def test_a_restore_names_the_archives_of_parents_and_children(records):
+    with records.app(**POLICIES) as app:
+        lines, notes = run_sweep(app, "lines"), run_sweep(app, "notes")
+        assert [notes in conflict.detail for conflict in app.sweeps.preview_restore(lines).conflicts] == [True, True]
+        assert app.sweeps.restore(notes, reason="mistake").related_sweeps == (lines,)
+        assert app.sweeps.restore(lines, reason="mistake").related_sweeps == ()
+
+
+@pytest.mark.full_except("postgres")
+def test_a_row_is_not_attached_to_a_new_row_with_the_key_of_its_archived_parent(records):
+    with records.app(**POLICIES) as app:
+        lines, _ = run_sweep(app, "lines"), run_sweep(app, "notes")
+        add_notes(records, 1)
+        report = app.sweeps.restore(lines, reason="mistake", allow_cross_tenant=True)
+    assert conflict_kinds(report) == {"10": "parent_replaced", "20": "parent_missing"}
+    assert records.notes("line") == []
+
+
+@pytest.mark.parametrize("child", ["line", "file"])
+@pytest.mark.full_except("sqlite-line", "postgres-file")
+def test_a_row_is_attached_to_another_tenant_only_on_request(records, child):
+    records.do(f"ALTER TABLE {child} ADD tenant TEXT DEFAULT 'acme'")
+    with records.app(children={**CHILD, "table": child, "tenant": "tenant"}) as app:
+        sweep = run_sweep(app, "children")
+        records.do("UPDATE note SET tenant = 'zoe' WHERE id = 1")
+        report = app.sweeps.restore(sweep, reason="mistake")
+        assert (report.restored, list(conflict_kinds(report).values())) == (1, ["other_tenant"])
+        assert app.sweeps.restore(sweep, reason="shared", allow_cross_tenant=True).restored == 1
+
+
+@pytest.mark.parametrize("earlier_row", ["deleted", "archived"])
+@pytest.mark.full_except("sqlite-deleted", "postgres-archived")
+def test_a_reference_is_not_set_in_a_new_row_with_a_reused_key(records, earlier_row):
+    records.do("ALTER TABLE author ADD tenant TEXT DEFAULT 'acme'")
+    lines = {**POLICIES["lines"], "where": "id = 10"}
+    with records.app(authors={**POLICIES["authors"], "tenant": "tenant"}, lines=lines) as app:
+        authors = run_sweep(app, "authors")
+        if earlier_row == "archived":
+            run_sweep(app, "lines")
+        records.do("DELETE FROM file", "DELETE FROM line WHERE id = 10")
+        add_notes(records, 3, tenant="acme" if earlier_row == "archived" else "zoe")
+        records.do("INSERT INTO line (id, note) VALUES (10, 3)")
+        report = app.sweeps.restore(authors, reason="mistake")
+    assert (report.restored, report.references_skipped) == (2, int(earlier_row == "deleted"))
+    with records.engine.connect() as db:
+        assert sorted(db.exec_driver_sql("SELECT id, author FROM line")) == [(10, None), (20, 8)]

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NamedTuple
 
 import sqlalchemy as sa
 from sqlalchemy import Connection
@@ -20,11 +20,21 @@ from redrive.cleanup.archive_tables import ARCHIVE, ARCHIVE_PART
 _Key = tuple[str, ...]
 
 
+class ArchivedBatch(NamedTuple):
+    """The batch that contains an archived row."""
+
+    id: str
+    number: int
+    """Its position in the order of deletion."""
+    sweep: str
+    tenant: str
+
+
 @dataclass
 class _TableKeys:
     """The archived keys of one table."""
 
-    batch_by_key: dict[_Key, str] = field(default_factory=dict)
+    batch_by_key: dict[_Key, ArchivedBatch] = field(default_factory=dict)
     indexed_batches: set[str] = field(default_factory=set)
     batch_count: int = 0
     """The number of archived batches of all tables when the keys were last read."""
@@ -38,52 +48,51 @@ class ArchiveIndex:
 
     def find(
         self, db: Connection, table: str, columns: Sequence[str], references: Sequence[Iterable[Any]]
-    ) -> list[str | None]:
-        """Return for each reference the ID of a batch that still has a deleted row with those values, or None."""
+    ) -> list[ArchivedBatch | None]:
+        """Return for each reference the batch that still has a deleted row with those values, or None."""
         if not references:
             return []
         keys = list(map(text_key, references))
         candidates = list(map(self._refresh(db, table, columns).get, keys))
-        remaining = {batch: _keys_in(db, batch, table, columns) for batch in set(candidates) if batch}
+        remaining = {batch: _keys_in(db, batch.id, table, columns) for batch in set(candidates) if batch}
         return [
             batch if batch and key in remaining[batch] else None for key, batch in zip(keys, candidates, strict=True)
         ]
 
-    def _refresh(self, db: Connection, table: str, columns: Sequence[str]) -> dict[_Key, str]:
+    def _refresh(self, db: Connection, table: str, columns: Sequence[str]) -> dict[_Key, ArchivedBatch]:
         """Index the batches that were archived since the last search. Rows of ``ARCHIVE`` are only ever added."""
         keys = self._tables[table, tuple(columns)]
         batch_count = db.execute(sa.select(sa.func.count()).select_from(ARCHIVE)).scalar_one()
         if batch_count != keys.batch_count:
             has_table = ARCHIVE_PART.c.layout.contains(json.dumps({"table": table})[1:-1], autoescape=True)
-            batches = sa.select(ARCHIVE.c.id).where(
-                ARCHIVE.c.id.in_(sa.select(ARCHIVE_PART.c.archive).where(has_table))
-            )
-            for batch in db.scalars(batches.order_by(ARCHIVE.c.number)).all():
-                if batch not in keys.indexed_batches:
-                    keys.batch_by_key.update(dict.fromkeys(_keys_in(db, batch, table, columns), batch))
-                    keys.indexed_batches.add(batch)
+            with_table = ARCHIVE.c.id.in_(sa.select(ARCHIVE_PART.c.archive).where(has_table))
+            batches = sa.select(*ARCHIVE.c[ArchivedBatch._fields]).where(with_table).order_by(ARCHIVE.c.number)
+            for batch in map(ArchivedBatch._make, db.execute(batches).all()):
+                if batch.id not in keys.indexed_batches:
+                    keys.batch_by_key.update(dict.fromkeys(_keys_in(db, batch.id, table, columns), batch))
+                    keys.indexed_batches.add(batch.id)
             keys.batch_count = batch_count
         return keys.batch_by_key
 
-    def relink(self, db: Connection, resets: Part) -> int:
+    def relink(self, db: Connection, resets: Part, accepts: Callable[[ArchivedBatch], bool]) -> int:
         """Set references back in rows that were archived after the reset. Returns the number of rows changed."""
         table, row_key, link = resets.layout.table, resets.layout.row_key or (), resets.layout.link
         by_batch = defaultdict[str, dict[_Key, tuple[Any, ...]]](dict)
         keys = resets.values(row_key)
         for key, reference, batch in zip(keys, resets.values(link), self.find(db, table, row_key, keys), strict=True):
-            if batch is not None:
-                by_batch[batch][text_key(key)] = reference
+            if batch is not None and accepts(batch):
+                by_batch[batch.id][text_key(key)] = reference
         changed = 0
-        for batch, references in sorted(by_batch.items()):
-            db.execute(sa.select(ARCHIVE.c.id).where(ARCHIVE.c.id == batch).with_for_update())
-            for part in deleted_parts(load_parts(db, batch), table, (*row_key, *link)):
+        for batch_id, references in sorted(by_batch.items()):
+            db.execute(sa.select(ARCHIVE.c.id).where(ARCHIVE.c.id == batch_id).with_for_update())
+            for part in deleted_parts(load_parts(db, batch_id), table, (*row_key, *link)):
                 replacements = {
                     index: references[text_key(key)]
                     for index, (key, current) in enumerate(zip(part.values(row_key), part.values(link), strict=True))
                     if text_key(key) in references and None in current
                 }
                 if replacements:
-                    stored = ARCHIVE_PART.c.archive == batch, ARCHIVE_PART.c.position == part.position
+                    stored = ARCHIVE_PART.c.archive == batch_id, ARCHIVE_PART.c.position == part.position
                     data = dump_rows(part.with_values(link, replacements).rows)
                     db.execute(sa.update(ARCHIVE_PART).where(*stored).values(data=data))
                     changed += len(replacements)

@@ -21,7 +21,11 @@ from redrive.cleanup.archive_index import ArchiveIndex
 from redrive.cleanup.archive_report import batches, layouts, record_text, selection
 from redrive.cleanup.archive_tables import ARCHIVE
 from redrive.cleanup.batch import Result
-from redrive.cleanup.restore_batch import BatchRestore, LiveSchema
+from redrive.cleanup.links import lineages
+from redrive.cleanup.policy import RetentionPolicy, last_name
+from redrive.cleanup.restore_batch import BatchRestore
+from redrive.cleanup.restore_schema import LiveSchema, RestoreOptions
+from redrive.cleanup.scope import ALL_ROWS
 from redrive.cleanup.tables import PARTITION, SWEEP
 from redrive.cleanup.target import LONG_MS, PATIENT_MS, Target
 from redrive.errors import Conflict
@@ -45,8 +49,8 @@ class RestoreConflict(Record):
     table: str
     """The table in which the conflict arose."""
     kind: str
-    """``key_reused``, ``unique_violation``, ``parent_missing``, ``table_dropped``, ``column_dropped``,
-    ``column_added`` or ``rejected``."""
+    """``key_reused``, ``unique_violation``, ``parent_missing``, ``parent_replaced``, ``other_tenant``,
+    ``table_dropped``, ``column_dropped``, ``column_added`` or ``rejected``."""
     detail: str
 
 
@@ -74,6 +78,8 @@ class RestoreReport(Record):
     stopped_partitions: int = 0
     """Unfinished partitions that were cancelled, so that they do not delete the restored rows."""
     warning: str | None = None
+    related_sweeps: tuple[str, ...] = ()
+    """Earlier sweeps of other policies whose archives may contain rows that refer to these, newest first."""
 
 
 def stop_partitions(
@@ -102,9 +108,11 @@ class Restore:
     A preview does the same work and rolls each transaction back.
     """
 
-    def __init__(self, target: Target, sweep: str, *, preview: bool, discard_dropped_columns: bool) -> None:
+    def __init__(
+        self, target: Target, policy: RetentionPolicy, sweep: str, options: RestoreOptions, *, preview: bool
+    ) -> None:
         self._target, self._sweep, self._preview = target, sweep, preview
-        self._discard_dropped_columns = discard_dropped_columns
+        self._policy, self._options = policy, options
         self._totals, self._rows = Counter[str](), Counter[str]()
         self._tenants: set[str] = set()
         self._conflicts: list[RestoreConflict] = []
@@ -114,7 +122,8 @@ class Restore:
     def run(self, tenants: Collection[str] | None) -> RestoreReport:
         """Restore the records of some tenants, or of all."""
         with self._target.reading() as db:
-            schema = LiveSchema(db, layouts(db, self._sweep, tenants), self._discard_dropped_columns)
+            schema = LiveSchema(db, self._policy, layouts(db, self._sweep, tenants), self._options)
+            related_sweeps = self._related_sweeps(db, schema, tenants)
         for archive in batches(self._target, self._sweep, tenants):
             with self._transaction() as db:
                 self._restore_batch(db, schema, archive)
@@ -130,7 +139,21 @@ class Restore:
             conflicted=totals["conflicted"],
             conflicts=tuple(self._conflicts),
             warning=STILL_EXPIRED if totals["restored"] else None,
+            related_sweeps=related_sweeps,
         )
+
+    def _related_sweeps(self, db: Connection, schema: LiveSchema, tenants: Collection[str] | None) -> tuple[str, ...]:
+        children = (lineage[-1].table for lineage in lineages(self._policy.children))
+        referrers = set(map(last_name, (*schema.referrers, *children)))
+        latest = db.scalar(sa.select(sa.func.max(ARCHIVE.c.number)).where(*selection(self._sweep, tenants)))
+        sweeps = sa.select(ARCHIVE.c.sweep, ARCHIVE.c.swept_table).where(
+            ARCHIVE.c.policy != self._policy.name,
+            ARCHIVE.c.records > 0,
+            ARCHIVE.c.number < (latest or 0),
+            sa.true() if tenants is None else ARCHIVE.c.tenant.in_([*tenants, ALL_ROWS]),
+        )
+        sweeps = sweeps.group_by(*sweeps.selected_columns).order_by(sa.func.max(ARCHIVE.c.number).desc())
+        return tuple(sweep for sweep, table in db.execute(sweeps) if last_name(table) in referrers)
 
     def _transaction(self) -> AbstractContextManager[Connection]:
         if self._preview:
@@ -142,7 +165,7 @@ class Restore:
         header = db.execute(sa.select(ARCHIVE).where(ARCHIVE.c.id == archive).with_for_update()).one()
         use_exact_text(db)
         parts = load_parts(db, archive)
-        batch = BatchRestore(db, schema, parts, self._previewed, self._index)
+        batch = BatchRestore(db, schema, header, parts, self._previewed, self._index)
         batch.run()
         restored = set(records_in(parts)) - set(batch.conflicts)
         if self._preview:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import enum
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -14,86 +13,25 @@ from sqlalchemy import Connection
 
 from redrive.cleanup.archive_format import (
     ROW_NUMBER,
-    Layout,
-    LiveColumn,
     Part,
     RecordKey,
     escaped,
     identifier,
-    live_columns,
     records_in,
 )
-from redrive.cleanup.archive_index import ArchiveIndex
+from redrive.cleanup.archive_index import ArchivedBatch, ArchiveIndex
 from redrive.cleanup.columns import quoted
-from redrive.cleanup.references import Catalog, ForeignKey
+from redrive.cleanup.graph import Link, TenantPath
+from redrive.cleanup.references import ForeignKey
+from redrive.cleanup.restore_schema import ConflictKind, LiveSchema, reference_key
+from redrive.cleanup.row_tenants import tenant_sql
+from redrive.cleanup.scope import ALL_ROWS
 from redrive.cleanup.tables import compose, dialect_of
 from redrive.cleanup.target import error_summary, in_the_way
 
 
-class ConflictKind(enum.StrEnum):
-    """The reason why a record cannot be restored."""
-
-    KEY_REUSED = "key_reused"
-    UNIQUE_VIOLATION = "unique_violation"
-    PARENT_MISSING = "parent_missing"
-    TABLE_DROPPED = "table_dropped"
-    COLUMN_DROPPED = "column_dropped"
-    COLUMN_ADDED = "column_added"
-    REJECTED = "rejected"
-
-
 class _Rejected(Exception):
     """The database did not accept the rows of a part. The arguments are the table, conflict kind and detail."""
-
-
-class LiveSchema:
-    """The current definitions of the archived tables."""
-
-    def __init__(self, db: Connection, layouts: Iterable[Layout], discard_dropped_columns: bool) -> None:
-        self._discard_dropped_columns = discard_dropped_columns
-        self.columns: dict[str, dict[str, LiveColumn]] = {}
-        self.unique_keys: dict[str, list[tuple[str, ...]]] = {}
-        self.foreign_keys: dict[str, list[ForeignKey]] = {}
-        self._referred: dict[str, set[tuple[str, tuple[str, ...]]]] = defaultdict(set)
-        catalog, layouts = Catalog(db), list(layouts)
-        for table in {layout.table for layout in layouts}:
-            self.columns[table] = live_columns(db, table)
-            if self.columns[table]:
-                wholes = (table, *catalog.partition_of(table))
-                self.unique_keys[table] = catalog.unique_keys(table)
-                self.foreign_keys[table] = [key for key in catalog.of(table) if key.table in wholes]
-        for key in {key for layout in layouts for key in self.other_parents(layout)}:
-            for table in self.foreign_keys:
-                if catalog.overlap(table, key.to):
-                    self._referred[table].add((key.to, key.referred))
-
-    def other_parents(self, layout: Layout) -> list[ForeignKey]:
-        """Return the foreign keys of deleted rows, except the one to the parent that they were deleted with."""
-        keys = self.foreign_keys.get(layout.table, []) if layout.deleted else []
-        return [key for key in keys if set(key.columns) != set(layout.link) and set(key.columns) <= set(layout.columns)]
-
-    def referable(self, parts: Iterable[Part]) -> dict[Hashable, RecordKey]:
-        """Return the archived rows that other archived rows may refer to, each with its record."""
-        return {
-            _reference(table, columns, values): record
-            for part in parts
-            for table, columns in self._referred[part.layout.table]
-            if part.layout.deleted and set(columns) <= set(part.layout.columns)
-            for values, record in zip(part.values(columns), part.records, strict=True)
-        }
-
-    def mismatch(self, layout: Layout) -> tuple[str, str, str] | None:
-        """Return the conflict that a schema change causes for all rows with a layout, if there is one."""
-        table, live = layout.table, self.columns.get(layout.table)
-        if not live:
-            return table, ConflictKind.TABLE_DROPPED, "the table was dropped or renamed"
-        dropped = [name for name in layout.columns if name not in live]
-        if dropped and not self._discard_dropped_columns:
-            return table, ConflictKind.COLUMN_DROPPED, f"{', '.join(dropped)} was dropped or renamed"
-        added = [name for name, column in live.items() if column.required and name not in layout.columns]
-        if added and layout.deleted:
-            return table, ConflictKind.COLUMN_ADDED, f"{', '.join(added)} is NOT NULL and has no default"
-        return None
 
 
 class BatchRestore:
@@ -103,14 +41,22 @@ class BatchRestore:
     """
 
     def __init__(
-        self, db: Connection, schema: LiveSchema, parts: list[Part], previewed: set[Hashable], index: ArchiveIndex
+        self,
+        db: Connection,
+        schema: LiveSchema,
+        header: Any,
+        parts: list[Part],
+        previewed: set[Hashable],
+        index: ArchiveIndex,
     ) -> None:
-        self._index = index
+        self._header, self._index = header, index
         self._db, self._schema, self._parts, self._previewed = db, schema, parts, previewed
         self._is_postgres = db.dialect.name == "postgresql"
         self.conflicts: dict[RecordKey, tuple[str, str, str]] = {}
         """The table, kind and detail of each record's conflict."""
         self.references = 0
+        self._duplicates: set[Hashable] = set()
+        """The keys of this batch's rows that live rows now have."""
 
     def run(self) -> None:
         """Restore every record that has no conflict."""
@@ -126,11 +72,13 @@ class BatchRestore:
             for key in pending:
                 del self.conflicts[key]
         for part in self._narrowed(self._parts, records_in(self._parts)):
-            row_key = part.layout.row_key
-            if row_key is not None and set(row_key) <= set(self._schema.columns[part.layout.table]):
-                is_absent = f"NOT {_exists(part.layout.table, row_key, row_key)}"
-                absent = self._try_select(partial(self._select, part, row_key, is_absent))
-                self.references += self._index.relink(self._db, replace(part, rows=[part.rows[i] for i in absent]))
+            if not part.layout.deleted:
+                self.references += self._index.relink(self._db, part, self._may_relink)
+
+    def _may_relink(self, batch: ArchivedBatch) -> bool:
+        """Return whether a row in another batch can be the one whose reference this batch reset."""
+        tenants = {batch.tenant, self._header.tenant} - {ALL_ROWS}
+        return batch.number > self._header.number and (len(tenants) < 2 or self._schema.options.allow_cross_tenant)
 
     def _without_lost_parents(self, part: Part) -> Part:
         """Apply ON DELETE SET NULL for the parents that have since been deleted and cannot be restored."""
@@ -156,6 +104,7 @@ class BatchRestore:
         try:
             with self._db.begin_nested():
                 self._find_duplicates(parts)
+                self._find_replaced_parents(parts)
                 untried = self._find_orphans(self._narrowed(parts, records))
                 references = self._write(self._narrowed(parts, set(records) - untried))
                 references += sum(len(part.rows) for part in self._narrowed(parts, untried) if not part.layout.deleted)
@@ -186,8 +135,42 @@ class BatchRestore:
             for position, key in enumerate(self._schema.unique_keys[table] if part.layout.deleted else ()):
                 kind = ConflictKind.UNIQUE_VIOLATION if position else ConflictKind.KEY_REUSED
                 duplicates = self._select(part, key, _exists(table, key, key))
+                values = part.values(key) if duplicates else []
+                self._duplicates.update(reference_key(table, key, values[index]) for index in duplicates)
                 detail = f"another row has the same {', '.join(key)}"
                 self._reject((part.records[index] for index in duplicates), (table, kind, detail))
+
+    def _find_replaced_parents(self, parts: Iterable[Part]) -> None:
+        for part in parts:
+            for key in self._schema.other_parents(part.layout):
+                link = Link(part.layout.table, key.columns, key.to, key.referred)
+                for index, (kind, cause) in self._reused_keys(part, link).items():
+                    detail = f"{', '.join(key.columns)} refers to a row of {key.to} {cause}"
+                    self._reject([part.records[index]], (link.table, kind, detail))
+
+    def _reused_keys(self, part: Part, link: Link) -> dict[int, tuple[ConflictKind, str]]:
+        """Return the rows for which ``link`` now leads to a different row than it did, each with the evidence.
+
+        A key has been reused if the row that had it is in a later archive, or if it now belongs to another tenant.
+        """
+        reused, values = {}, part.values(link.columns)
+        linked = self._select(part, link.columns, _exists(link.parent, link.referred, link.columns))
+        path = self._schema.tenant_paths.get(link.parent)
+        if linked and path is not None and self._header.tenant != ALL_ROWS:
+            tenant = tenant_sql(TenantPath((link, *path.links), path.column))
+            rows = part.as_query(self._db, self._schema.columns[part.layout.table], link.columns)
+            query = compose(
+                "select_archived", column=f"{ROW_NUMBER}, {tenant}", rows=rows, test=f"{tenant} IS NOT NULL"
+            )
+            for index, owner in map(tuple, self._execute(part, query)):
+                if _comparable(owner) != _comparable(self._header.tenant):
+                    reused[index] = ConflictKind.OTHER_TENANT, "that belongs to another tenant"
+        batches = self._index.find(self._db, link.parent, link.referred, [values[index] for index in linked])
+        for index, batch in zip(linked, batches, strict=True):
+            is_duplicate = reference_key(link.parent, link.referred, values[index]) in self._duplicates
+            if batch is not None and (is_duplicate or batch.number > self._header.number):
+                reused[index] = ConflictKind.PARENT_REPLACED, f"that {batch.sweep} archived, and whose key was reused"
+        return reused
 
     def _find_orphans(self, parts: list[Part]) -> set[RecordKey]:
         """Reject the records that refer to a row which neither exists nor is being restored.
@@ -219,10 +202,13 @@ class BatchRestore:
     def _missing_parents(self, parts: Iterable[Part]) -> Iterator[tuple[RecordKey, Hashable, tuple[str, str, str]]]:
         for part in parts:
             for key in self._schema.other_parents(part.layout):
-                detail = f"{', '.join(key.columns)} refers to a row of {key.to} that does not exist"
-                conflict, values = (part.layout.table, ConflictKind.PARENT_MISSING, detail), part.values(key.columns)
-                for index in self._orphans(part, key):
-                    yield part.records[index], _reference(key.to, key.referred, values[index]), conflict
+                values, orphans = part.values(key.columns), self._orphans(part, key)
+                batches = self._index.find(self._db, key.to, key.referred, [values[index] for index in orphans])
+                for index, batch in zip(orphans, batches, strict=True):
+                    cause = "that does not exist" if batch is None else f"that is in the archive of {batch.sweep}"
+                    detail = f"{', '.join(key.columns)} refers to a row of {key.to} {cause}"
+                    conflict = part.layout.table, ConflictKind.PARENT_MISSING, detail
+                    yield part.records[index], reference_key(key.to, key.referred, values[index]), conflict
 
     def _orphans(self, part: Part, key: ForeignKey) -> Sequence[int]:
         """Return the indexes of a part's rows that refer to a row which does not exist."""
@@ -238,7 +224,7 @@ class BatchRestore:
 
     def _write(self, parts: list[Part]) -> int:
         """Undo the batch's statements in reverse order. Returns the number of references that were set back."""
-        references = 0
+        references, parts = 0, [part if part.layout.deleted else self._without_reused_keys(part) for part in parts]
         if self._is_postgres:
             self._db.exec_driver_sql("SET CONSTRAINTS ALL DEFERRED")
         for part in reversed(parts):
@@ -249,6 +235,13 @@ class BatchRestore:
         if self._is_postgres and parts:  # report deferred violations here, instead of failing the commit
             self._execute(parts[-1], "SET CONSTRAINTS ALL IMMEDIATE")
         return references
+
+    def _without_reused_keys(self, resets: Part) -> Part:
+        table, row_key = resets.layout.table, tuple(resets.layout.row_key or ())
+        if not set(row_key) <= set(self._schema.columns[table]):
+            return resets
+        reused = self._reused_keys(resets, Link(table, row_key, table, row_key))
+        return replace(resets, rows=[row for index, row in enumerate(resets.rows) if index not in reused])
 
     def _insert(self, part: Part) -> None:
         table, live = part.layout.table, self._schema.columns[part.layout.table]
@@ -295,9 +288,9 @@ def _exists(table: str, columns: Sequence[str], archived: Sequence[str]) -> str:
     return compose("live_row_exists", table=escaped(quoted(table)), test=tests)
 
 
-def _reference(table: str, columns: tuple[str, ...], values: Sequence[Any]) -> Hashable:
-    """Identify a referenced row. Case and type are ignored, as a foreign key's collation or affinity may do."""
-    return table, columns, *(str(value).casefold() for value in values)
+def _comparable(tenant: Any) -> str:
+    """Normalise a tenant ID, which may be stored with another type, case or padding in each table."""
+    return str(tenant).rstrip().casefold()
 
 
 def _rejection(exc: sa.exc.DBAPIError) -> tuple[str, str] | None:

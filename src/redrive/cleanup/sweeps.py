@@ -32,6 +32,7 @@ from redrive.cleanup.policy import RetentionPolicy, last_name
 from redrive.cleanup.removal import first_statement
 from redrive.cleanup.report import Proof, Standing, SweepView, TenantView, awaits_confirmation, row_of, view
 from redrive.cleanup.restore import Restore, RestoreReport, stop_partitions
+from redrive.cleanup.restore_schema import RestoreOptions
 from redrive.cleanup.rows import Scope, Value
 from redrive.cleanup.suggest import suggest
 from redrive.cleanup.survey import scopes
@@ -407,11 +408,18 @@ class Sweeps:
     @operation(Role.ADMIN, "restore sweeps", endpoint=get("/sweeps/{sweep}/restore", "preview_sweep_restore"))
     @explained()
     def preview_restore(
-        self, sweep: str, *, tenant: str | None = None, discard_dropped_columns: bool = False, actor: str = "library"
+        self,
+        sweep: str,
+        *,
+        tenant: str | None = None,
+        discard_dropped_columns: bool = False,
+        allow_cross_tenant: bool = False,
+        actor: str = "library",
     ) -> RestoreReport:
         """Report what :meth:`restore` would do, by restoring each batch and rolling it back."""
-        _, target, tenants = self._archive_of(sweep, tenant, actor)
-        return Restore(target, sweep, preview=True, discard_dropped_columns=discard_dropped_columns).run(tenants)
+        rule, target, tenants = self._archive_of(sweep, tenant, actor)
+        options = RestoreOptions(discard_dropped_columns, allow_cross_tenant)
+        return Restore(target, rule, sweep, options, preview=True).run(tenants)
 
     @operation(Role.ADMIN, "restore sweeps", endpoint=post("/sweeps/{sweep}/restore", "restore_sweep"))
     @explained()
@@ -422,6 +430,7 @@ class Sweeps:
         reason: str,
         tenant: str | None = None,
         discard_dropped_columns: bool = False,
+        allow_cross_tenant: bool = False,
         actor: str = "library",
     ) -> RestoreReport:
         """Put a sweep's archived rows back. Records with a conflict stay in the archive. Safe to repeat.
@@ -434,6 +443,8 @@ class Sweeps:
             reason: Reason to record in the audit log.
             tenant: Restore only this tenant's rows. Defaults to the selected tenant, or else all tenants.
             discard_dropped_columns: Restore rows without the values of columns that have been dropped since.
+            allow_cross_tenant: Restore references between rows of different tenants. By default they are treated
+                as a sign that a key was reused.
             actor: Who restores the rows.
 
         Raises:
@@ -442,13 +453,14 @@ class Sweeps:
         check_reason(reason)
         rule, target, tenants = self._archive_of(sweep, tenant, actor)
         scope = {"tenants": None if tenants is None else sorted(tenants)}
+        options = RestoreOptions(discard_dropped_columns, allow_cross_tenant)
         # The ledger may be another database. Write to it first, so that no restored row lacks an audit entry.
-        self._audit("sweep.restore", sweep, reason, actor, json.dumps(scope))
+        self._audit("sweep.restore", sweep, reason, actor, json.dumps(scope | options._asdict()))
         with target.reading() as db:
             tables = {last_name(layout.table) for layout in archive_report.layouts(db, sweep, tenants)}
         deleters = {rule.name, *(peer.name for peer in rule.peers if last_name(peer.table) in tables)}
         stopped = stop_partitions(target, sweep, tenants, deleters, self._now())
-        report = Restore(target, sweep, preview=False, discard_dropped_columns=discard_dropped_columns).run(tenants)
+        report = Restore(target, rule, sweep, options, preview=False).run(tenants)
         counts = {"restored": report.restored, "rows": report.rows, "conflicted": report.conflicted}
         self._audit("sweep.restored", sweep, reason, actor, json.dumps(scope | counts))
         return replace(report, stopped_partitions=stopped)

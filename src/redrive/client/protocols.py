@@ -298,7 +298,12 @@ class SweepsProtocol(Protocol):
     def cancel(self, sweep: str, *, reason: str, actor: str = ...) -> SweepView: ...
     def resume(self, sweep: str, *, reason: str | None = ..., actor: str = ...) -> SweepView: ...
     def preview_restore(
-        self, sweep: str, *, tenant: str | None = ..., discard_dropped_columns: bool = ...
+        self,
+        sweep: str,
+        *,
+        tenant: str | None = ...,
+        discard_dropped_columns: bool = ...,
+        allow_cross_tenant: bool = ...,
     ) -> RestoreReport: ...
     def restore(
         self,
@@ -307,6 +312,7 @@ class SweepsProtocol(Protocol):
         reason: str,
         tenant: str | None = ...,
         discard_dropped_columns: bool = ...,
+        allow_cross_tenant: bool = ...,
         actor: str = ...,
     ) -> RestoreReport: ...
 

@@ -28,6 +28,9 @@ SELECT {column} FROM ({rows}) AS archived WHERE {test}
 -- name: live_row_exists
 EXISTS (SELECT 1 FROM {table} AS live WHERE {test})
 
+-- name: live_value
+(SELECT {value} FROM {table} AS {alias} WHERE {test})
+
 -- name: insert_archived (postgres)
 INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE SELECT {columns} FROM ({rows}) AS archived
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -19,12 +19,21 @@ if TYPE_CHECKING:
 
 Sweep = Annotated[str, typer.Argument(help="Sweep ID, such as notes:2026-08-21T02:00Z", metavar="SWEEP")]
 Tenant = Annotated[str | None, typer.Option("--tenant", help="Include only this tenant's rows", metavar="TENANT")]
+AllowCrossTenant = Annotated[
+    bool, typer.Option("--allow-cross-tenant", help="Restore references between rows of different tenants")
+]
 DiscardDropped = Annotated[
     bool,
     typer.Option("--discard-dropped-columns", help="Restore rows without the values of columns that no longer exist"),
 ]
 CONFLICTED = 5
 """The exit status if a restore leaves records in the archive."""
+_HINTS = {
+    "parent_missing": "restore the missing rows first, then repeat this restore before the archive expires",
+    "other_tenant": "the key may have been reused; pass --allow-cross-tenant only if your tenants share these rows",
+    "column_dropped": "give renamed columns their old names for the restore, or add dropped ones again; "
+    "--discard-dropped-columns loses their values permanently",
+}
 
 
 def restore(
@@ -34,6 +43,7 @@ def restore(
     reason: WhyNot = None,
     yes: Yes = False,
     discard_dropped_columns: DiscardDropped = False,
+    allow_cross_tenant: AllowCrossTenant = False,
 ) -> int | None:
     """Put back the rows that a sweep archived. Without --reason, only shows a preview.
 
@@ -42,10 +52,15 @@ def restore(
     Example: redrive sweep restore notes:2026-08-21T02:00Z --tenant acme --reason "wrong retention period"
     """
     out, sweeps = session.out, session.backend(handlers=True).sweeps
+    options: dict[str, Any] = {
+        "tenant": tenant,
+        "discard_dropped_columns": discard_dropped_columns,
+        "allow_cross_tenant": allow_cross_tenant,
+    }
     if reason is not None:
         check_reason(reason)
     if reason is None or not yes:
-        report = sweeps.preview_restore(sweep, tenant=tenant, discard_dropped_columns=discard_dropped_columns)
+        report = sweeps.preview_restore(sweep, **options)
         if out.is_table or reason is None:
             _print_report(out, report)
         if reason is None:
@@ -53,9 +68,7 @@ def restore(
                 out.note("preview only; pass --reason to restore the rows")
             return 0
         out.confirm(f"restore {plural(report.restored, 'record')} of {plural(report.tenants, 'tenant')}?", yes=yes)
-    report = sweeps.restore(
-        sweep, reason=reason, tenant=tenant, discard_dropped_columns=discard_dropped_columns, actor=session.actor
-    )
+    report = sweeps.restore(sweep, reason=reason, **options, actor=session.actor)
     _print_report(out, report)
     return CONFLICTED if report.conflicted else 0
 
@@ -89,8 +102,11 @@ def _print_report(out: Output, report: RestoreReport) -> None:
     )
     if report.references or report.references_skipped:
         out.line(f"references: {report.references:,} set back, {report.references_skipped:,} changed or deleted since")
-    if any(conflict.kind == "column_dropped" for conflict in report.conflicts):
-        out.line("add the dropped columns again, or pass --discard-dropped-columns to restore without them")
+    for kind, hint in _HINTS.items():
+        if any(conflict.kind == kind for conflict in report.conflicts):
+            out.line(hint)
+    if report.related_sweeps:
+        out.warn(f"rows that refer to these may be in other archives; restore next: {', '.join(report.related_sweeps)}")
     if report.stopped_partitions:
         out.line(f"cancelled {plural(report.stopped_partitions, 'partition')} that could have deleted the rows again")
     if report.warning:

@@ -1,0 +1,57 @@
+"""Find the tenant of a row in any table, so that a restore notices a key that another tenant has reused."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from redrive.cleanup.archive_format import escaped, identifier
+from redrive.cleanup.columns import quoted
+from redrive.cleanup.graph import Link, TenantPath
+from redrive.cleanup.links import tenant_path
+from redrive.cleanup.policy import RetentionPolicy
+from redrive.cleanup.references import Catalog
+from redrive.cleanup.tables import compose
+from redrive.errors import ConfigError
+
+MAX_LINKS: Final = 4
+"""Maximum number of foreign keys that are followed to a table with a known tenant."""
+
+
+class TenantLocator:
+    """Locates tenants by the policies' ``tenant`` options, then by the column's name, then through owning rows."""
+
+    def __init__(self, catalog: Catalog, policy: RetentionPolicy) -> None:
+        self._catalog = catalog
+        self._column: str | None = None
+        self._declared: dict[str, TenantPath] = {}
+        for source in (policy, *(peer for peer in policy.peers if peer.database == policy.database)):
+            with suppress(ConfigError):  # the schema has changed since the policy was written
+                if (path := tenant_path(catalog, source)) is not None:
+                    self._column = self._column or path.column
+                    for depth, table in enumerate((source.table, *(link.parent for link in path.links))):
+                        self._declared.setdefault(table, TenantPath(path.links[depth:], path.column))
+
+    def path(self, table: str) -> TenantPath | None:
+        """Return the shortest path from a table's rows to their tenant, or None if they seem to have none."""
+        catalog, routes = self._catalog, list[tuple[str, tuple[Link, ...]]]([(table, ())])
+        for name, links in routes:
+            for declared, path in self._declared.items():
+                if catalog.overlap(declared, name):
+                    return TenantPath((*links, *path.links), path.column)
+            if self._column in catalog.columns(name) and (self._column,) != catalog.primary_key(name):
+                return TenantPath(links, str(self._column))
+            for key in catalog.of(name) if len(links) < MAX_LINKS else ():
+                if not catalog.resets(key) and all(key.to != visited for visited, _ in routes):
+                    routes.append((key.to, (*links, Link(name, key.columns, key.to, key.referred))))
+        return None
+
+
+def tenant_sql(path: TenantPath) -> str:
+    """Return the SQL expression for the tenant at the end of a path from the row ``archived``."""
+    aliases = ["archived", *(f"live{depth}" for depth in range(len(path.links)))]
+    value = f"{aliases[-1]}.{identifier(path.column)}"
+    for link, child, parent in reversed(list(zip(path.links, aliases, aliases[1:], strict=False))):
+        test = " AND ".join(f"{parent}.{identifier(to)} = {child}.{identifier(own)}" for own, to in link.pairs)
+        value = compose("live_value", value=value, table=escaped(quoted(link.parent)), alias=parent, test=test)
+    return value
