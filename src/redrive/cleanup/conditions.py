@@ -14,7 +14,7 @@ import sqlalchemy as sa
 from sqlalchemy import ColumnElement, FromClause, and_, func, or_
 
 from redrive.cleanup import holds
-from redrive.cleanup.columns import TEXT, any_row, condition, equal, filtered, on_row, parameter
+from redrive.cleanup.columns import TEXT, any_row, condition, equal, filtered, on_row, parameter, uncut
 from redrive.cleanup.graph import Graph, Link, Node, Owner, Protection, Reference, TenantPath
 from redrive.cleanup.identifiers import folded
 from redrive.cleanup.joins import Test, among, any_owner, fenced, joined, paired
@@ -30,12 +30,14 @@ AS_OF: Final = sa.bindparam("1as_of", type_=sa.BigInteger())
 class Conditions:
     """SQL conditions that keep an expired row from being deleted, such as legal holds. They never evaluate to NULL."""
 
-    def __init__(self, graph: Graph) -> None:
+    def __init__(self, graph: Graph, tenant_text: ColumnElement[str] | None = None) -> None:
         self._graph = graph
         self.table = graph.table(graph.root.table)
         self.tenant: ColumnElement[Any] = sa.cast(sa.null(), TEXT) if graph.is_postgres else sa.null()
-        """The batch's tenant, as a parameter."""
-        if graph.tenant is not None:
+        """The batch's tenant: a parameter, or on PostgreSQL the expression ``tenant_text``."""
+        if tenant_text is not None:
+            self.tenant = sa.cast(tenant_text, uncut(self.tenant_column().type))
+        elif graph.tenant is not None:
             self.tenant = parameter(self.tenant_column(), "1tenant")
         self.by_source: list[tuple[Node | Owner, Protection, Test]] = []
         """The tests of each hold source, on the row itself, a row that its deletion affects, or an owner of either."""

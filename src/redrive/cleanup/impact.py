@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Final
+from functools import cache
+from typing import Any, Final
 
 import sqlalchemy as sa
 from sqlalchemy import Connection, or_
@@ -16,6 +17,7 @@ from redrive.cleanup.policy import RetentionPolicy
 from redrive.cleanup.rows import Rows
 from redrive.cleanup.scope import Scope
 from redrive.cleanup.survey import HoldCount, scopes, survey
+from redrive.cleanup.tenant_counts import count_each, run_each
 from redrive.domain.units import DAY
 from redrive.ledger.records import Record
 from redrive.ledger.times import span
@@ -121,8 +123,8 @@ def _emptied_tenant(db: Connection, rows: Rows, cutoff_at: int, limit: float) ->
         return None
     owned = sa.select(sa.func.count()).select_from(rows.conditions.table)
     owned = owned.where(rows.conditions.owned_by(rows.conditions.tenant))
-    for overdue in scopes(db, rows, cutoff_at - BACKLOG_AGE):
-        if rows.count(db, overdue).free < TENANT_MINIMUM:
+    for overdue, counts in count_each(db, rows, scopes(db, rows, cutoff_at - BACKLOG_AGE)):
+        if counts.free < TENANT_MINIMUM:
             continue
         affected = rows.count(db, Scope(overdue.tenant, cutoff_at)).free
         total = db.execute(owned, rows.parameters(overdue)).scalar_one()
@@ -134,16 +136,20 @@ def _emptied_tenant(db: Connection, rows: Rows, cutoff_at: int, limit: float) ->
 def _with_coverage(db: Connection, rows: Rows, sources: list[HoldCount]) -> tuple[HoldCount, ...]:
     """Add the number of rows that each source protects, including those that have not expired."""
     in_force = {(source.table, source.source) for source in sources if source.open}
-    tests: dict[tuple[str, str], list[Test]] = {}
-    for node, protection, test in rows.conditions.by_source:
-        if (source := (node.table, str(protection.holds))) in in_force:
-            tests.setdefault(source, []).append(test)
-    counts = sa.select(*(sa.func.count().filter(or_(*any_of)) for any_of in tests.values()))
-    counts = counts.select_from(rows.conditions.table).where(rows.conditions.owned_by(rows.conditions.tenant))
+
+    @cache
+    def statement(rows: Rows) -> Any:
+        tests: dict[tuple[str, str], list[Test]] = {source: [] for source in in_force}
+        for node, protection, test in rows.conditions.by_source:
+            tests.get((node.table, str(protection.holds)), []).append(test)
+        counts = sa.select(*(sa.func.count().filter(or_(*any_of)) for any_of in tests.values()))
+        return counts.select_from(rows.conditions.table).where(rows.conditions.owned_by(rows.conditions.tenant))
+
     covered, last = Counter[tuple[str, str]](), None
-    while tests and (tenants := db.execute(*rows.tenants(last, 0, CHUNK)).all()):
-        for last, *_ in tenants:
-            covered.update(dict(zip(tests, db.execute(counts, rows.parameters(Scope(last, 0))).one(), strict=True)))
+    while in_force and (tenants := db.execute(*rows.tenants(last, 0, CHUNK)).all()):
+        last, group = tenants[-1][0], [Scope(tenant, 0) for tenant, *_ in tenants]
+        for _, (totals,) in run_each(db, rows, lambda rows, scope: (statement(rows), rows.parameters(scope)), group):
+            covered.update(dict(zip(in_force, totals, strict=True)))
     return tuple(replace(source, covered=covered[source.table, source.source]) for source in sources)
 
 

@@ -67,7 +67,8 @@ def any_owner(
             break
         references = _references(step, row)
         if step.recursive:
-            starts = or_(*(column.is_not(None) for column in references))
+            # Hide this test from the index, in which PostgreSQL would find all references again for each row.
+            starts = or_(*(column.is_not(None) for column in references)).is_(sa.true())
             chain = _chain(graph, step, sa.select(*references).correlate(row))
             tables.append(chain)
             references = list(chain.c)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property, wraps
 from typing import Any, Final, Self
@@ -59,10 +59,10 @@ class Rows:
     Further parameters are passed by name: ``limit``, ``keys``, and the ``inner`` and ``outer`` keys of an HMAC.
     """
 
-    def __init__(self, policy: RetentionPolicy, schema: Graph) -> None:
+    def __init__(self, policy: RetentionPolicy, schema: Graph, tenant_text: ColumnElement[str] | None = None) -> None:
         self.graph = self.schema = graph = schema
         self.policy = policy
-        self.conditions = Conditions(graph)
+        self.conditions = Conditions(graph, tenant_text)
         self.outdated = False
         """Whether a batch has found that the schema has changed since it was read."""
         self.built: dict[tuple[object, ...], Any] = {}
@@ -226,14 +226,19 @@ class Rows:
 
     def count(self, db: Connection, scope: Scope) -> Counts:
         """Count the expired rows by outcome."""
-        found = {row[0]: row[1] for row in db.execute(*self._outcomes(scope))}
+        return self.as_counts(db.execute(*self.outcomes(scope)))
+
+    def as_counts(self, outcomes: Iterable[Sequence[int]]) -> Counts:
+        """Interpret the result of :meth:`outcomes`."""
+        found = {row[0]: row[1] for row in outcomes}
         free, held, blocked = found.pop(_FREE, 0), found.pop(_HELD, 0), Counter[str]()
         for number, count in sorted(found.items()):
             blocked[self.conditions.blocked[number][0]] += count
         return Counts(free, held, dict(blocked))
 
     @built_once
-    def _outcomes(self, scope: Scope) -> Any:
+    def outcomes(self, scope: Scope) -> Any:
+        """Select a number for each outcome, and its count of expired rows."""
         blocked = ((test, number) for number, (_, test) in enumerate(self.conditions.blocked))
         outcome = sa.case((or_(sa.false(), *self.conditions.held), _HELD), *blocked, else_=_FREE)
         counts = sa.select(outcome, sa.func.count()).select_from(self._table).where(self.due(scope))

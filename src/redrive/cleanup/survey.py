@@ -17,6 +17,7 @@ from redrive.cleanup.joins import Test, among
 from redrive.cleanup.policy import Holds, RowHold
 from redrive.cleanup.rows import Rows, built_once
 from redrive.cleanup.scope import Counts, Scope
+from redrive.cleanup.tenant_counts import count_each, run_each
 from redrive.ledger.records import Record
 
 _Source = tuple[str, Holds | RowHold, str | None]
@@ -71,17 +72,20 @@ def survey(db: Connection, rows: Rows, cutoff_at: int) -> Survey:
     """Count the rows that a sweep would remove or keep. Reads every affected table in full."""
     graph, children, sources = rows.graph, _child_tables(rows), list(_sources(rows))
     free, held, blocked, sums = 0, 0, Counter[str](), Counter[str | _Source]()
-    for scope in scopes(db, rows, cutoff_at):
-        counts = rows.count(db, scope)
+    with_free, with_held = [], []
+    for scope, counts in count_each(db, rows, scopes(db, rows, cutoff_at)):
         free += counts.free
         sums[graph.root.table] += counts.free
         held += counts.held
         blocked.update(counts.blocked_by)
         if counts.free and children:
-            queries, parameters = _affected(rows, scope)
-            sums.update({name: db.execute(query, parameters).scalar_one() for name, query in queries.items()})
+            with_free.append(scope)
         if counts.held:
-            sums.update(dict(zip(sources, db.execute(*_protected(rows, scope)).one(), strict=True)))
+            with_held.append(scope)
+    for _, (totals,) in run_each(db, rows, _affected, with_free):
+        sums.update(dict(zip(children, totals, strict=True)))
+    for _, (totals,) in run_each(db, rows, _protected, with_held):
+        sums.update(dict(zip(sources, totals, strict=True)))
     tables = [
         TableCount(name, sums[name], db.execute(_count(graph.table(name))).scalar_one())
         for name in dict.fromkeys((graph.root.table, *children))
@@ -126,7 +130,7 @@ def _affected(rows: Rows, scope: Scope) -> Any:
         groups = groups.group_by(*(sa.literal_column(str(n + 2)) for n in range(len(traits))))
         size = sa.union(*map(groups.where, paths)).subquery().c.size
         found[name] = sa.select(sa.cast(sa.func.coalesce(sa.func.sum(size), 0), sa.BigInteger()))
-    return found
+    return sa.select(*(count.correlate(None).scalar_subquery() for count in found.values()))
 
 
 @built_once

@@ -38,6 +38,7 @@ from redrive.cleanup.suggest import suggest
 from redrive.cleanup.survey import scopes
 from redrive.cleanup.tables import PARTITION, SWEEP, check_installed
 from redrive.cleanup.target import LONG_MS, PATIENT_MS, Target, Targets, explained
+from redrive.cleanup.tenant_counts import count_each
 from redrive.domain.actor import Role
 from redrive.domain.handlers import OWN_RETENTION
 from redrive.domain.metrics import SweepBacklog
@@ -252,10 +253,9 @@ class Sweeps:
         while True:
             with explained(), target.reading() as db:
                 tenants = db.execute(*rows.tenants(last, cutoff_at, CHUNK)).all()
-                for tenant, has_old_rows, _ in tenants:
-                    if has_old_rows:
-                        counts = rows.count(db, Scope(tenant, cutoff_at))
-                        yield Due(str(tenant), counts.due, counts.held, counts.blocked)
+                expired = (Scope(tenant, cutoff_at) for tenant, has_old_rows, _ in tenants if has_old_rows)
+                for scope, counts in count_each(db, rows, expired):
+                    yield Due(str(scope.tenant), counts.due, counts.held, counts.blocked)
             if not tenants:
                 return
             last = tenants[-1][0]
@@ -561,8 +561,8 @@ class Sweeps:
         rule, target = self._of(policy)
         rows, cutoff_at = target.rows(_undivided(rule)), self._due(None) - rule.keep_us
         with target.reading(statement_ms=LONG_MS) as db:
-            counts = (rows.count(db, scope) for scope in scopes(db, rows, cutoff_at))
-            return SweepBacklog(sum(one.due - one.held for one in counts), evidence.last_complete(db, policy))
+            overdue = sum(counts.due - counts.held for _, counts in count_each(db, rows, scopes(db, rows, cutoff_at)))
+            return SweepBacklog(overdue, evidence.last_complete(db, policy))
 
     @operation(Role.VIEWER, "view sweeps")
     def tenants(self, sweep: str, after: str | None = None, *, actor: str = "library") -> Iterator[TenantView]:

@@ -1,0 +1,49 @@
+"""Run a counting statement for many tenants.
+
+PostgreSQL takes longer to plan these statements than to run them for a small tenant, so there one statement covers a
+group of tenants.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import islice
+from typing import Any, Final
+
+import sqlalchemy as sa
+from sqlalchemy import Connection
+from sqlalchemy.dialects.postgresql import array
+
+from redrive.cleanup.columns import TEXT, is_typed
+from redrive.cleanup.rows import Asked, Rows
+from redrive.cleanup.scope import Counts, Scope
+
+GROUP: Final = 500
+"""Maximum number of tenants in one statement."""
+_TENANTS: Final = "redrive_tenants"
+
+
+def run_each(
+    db: Connection, rows: Rows, build: Callable[[Rows, Scope], Asked], scopes: Iterable[Scope]
+) -> Iterator[tuple[Scope, Sequence[Any]]]:
+    """Yield each scope with its statement's result. Without ``divide``, the scopes must differ only in their tenant."""
+    graph = rows.graph
+    if graph.tenant is None or rows.policy.divide is not None or not is_typed(rows.conditions.tenant_column()):
+        yield from ((scope, db.execute(*build(rows, scope)).all()) for scope in scopes)
+        return
+    if (_TENANTS,) not in rows.built:
+        rows.built[(_TENANTS,)] = Rows(rows.policy, graph, sa.literal_column(f"{_TENANTS}.redrive_tenant", TEXT))
+    names = sa.func.unnest(sa.bindparam("1tenants", type_=sa.ARRAY(TEXT)))
+    tenants = names.table_valued("redrive_tenant", with_ordinality="redrive_position").render_derived(_TENANTS)
+    remaining = iter(scopes)
+    while group := list(islice(remaining, GROUP)):
+        statement, parameters = build(rows.built[(_TENANTS,)], group[0])
+        result = sa.select(sa.func.json_agg(sa.func.to_json(array(statement.subquery().c)))).scalar_subquery()
+        query = sa.select(result).select_from(tenants).order_by(tenants.c.redrive_position)
+        results = db.scalars(query, {**parameters, "1tenants": [str(scope.tenant) for scope in group]})
+        yield from zip(group, (result or [] for result in results.all()), strict=True)
+
+
+def count_each(db: Connection, rows: Rows, scopes: Iterable[Scope]) -> Iterator[tuple[Scope, Counts]]:
+    """Yield each scope with its expired rows, counted by outcome."""
+    return ((scope, rows.as_counts(outcomes)) for scope, outcomes in run_each(db, rows, Rows.outcomes, scopes))
