@@ -11,11 +11,12 @@ string in its JSON. A field's description is the first of:
 
 from __future__ import annotations
 
-import tomllib
 from collections.abc import Mapping
 from functools import cache
 from importlib.resources import files
 from typing import Any, Final
+
+from redrive.domain.toml import parse_toml
 
 _SHARED: Final = {"settings": "Destination", "key": "event_id", "ListedWorker": "Worker"}
 """Owners that use another owner's table."""
@@ -23,7 +24,7 @@ _SHARED: Final = {"settings": "Destination", "key": "event_id", "ListedWorker": 
 
 @cache
 def _tables() -> dict[str, dict[str, str]]:
-    return tomllib.loads(files("redrive.api").joinpath("descriptions.toml").read_text("utf-8"))
+    return parse_toml(files("redrive.api").joinpath("descriptions.toml").read_text("utf-8"), "descriptions.toml")
 
 
 def wording(name: str) -> str | None:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import difflib
 from fnmatch import fnmatchcase
 
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.spelling import did_you_mean
 from redrive.errors import ConfigError
 from redrive.runtime.application import Application
 from redrive.runtime.periodic import schedules_retention
@@ -23,8 +23,7 @@ def select_handlers(app: Application) -> list[str]:
     for param, patterns in (("handler", settings.handlers), ("exclude_handler", settings.exclude_handlers)):
         for pattern in patterns:
             if not any(fnmatchcase(name, pattern) for name in names):
-                near = difflib.get_close_matches(pattern, names, 1)
-                hint = f"did you mean {near[0]}?" if near else f"choose from: {', '.join(names)}"
+                hint = did_you_mean(pattern, names, f"choose from: {', '.join(names)}")
                 raise ConfigError(f"{param} {pattern!r} matches no handler of this application", param=param, hint=hint)
     if selected := [name for name in names if settings.runs(name)]:
         return selected

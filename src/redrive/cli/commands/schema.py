@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 import json
 from typing import Annotated
 
@@ -11,6 +10,7 @@ import typer
 from redrive.cli.command import WhyNot, command
 from redrive.cli.session import Session
 from redrive.cli.values import read_payload
+from redrive.domain.spelling import did_you_mean
 from redrive.domain.text import as_utf8
 from redrive.errors import InvalidInput, NotFound
 
@@ -64,8 +64,7 @@ def remove(session: Session, event_type: EventType, reason: WhyNot = None) -> in
     registry = session.backend().destinations
     known = registry.schemas()
     if event_type not in known:
-        near = difflib.get_close_matches(event_type, list(known), 1)
-        hint = f"did you mean {near[0]}?" if near else "see: redrive schema list"
+        hint = did_you_mean(event_type, known, "see: redrive schema list")
         raise NotFound(f"event type {event_type!r} has no schema", param="event_type", hint=hint)
     registry.set_schema(event_type, None, actor=session.actor, reason=reason)
     if session.out.is_table:

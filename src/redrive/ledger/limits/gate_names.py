@@ -6,7 +6,6 @@ and shared by all tenants. A webhook destination and a job destination can have 
 
 from __future__ import annotations
 
-import difflib
 import shlex
 from collections import Counter
 from collections.abc import Collection
@@ -14,6 +13,7 @@ from typing import Final
 
 from redrive.domain.gates import Gate, GateKind
 from redrive.domain.handlers import WEBHOOK
+from redrive.domain.spelling import closest_name
 from redrive.errors import NotFound
 from redrive.ledger.statements import sql
 from redrive.ledger.tables import destinations as registry
@@ -125,5 +125,4 @@ def near(tx: Tx, gate: Gate, tenant: str | None = None) -> str | None:
     else:
         known = [row[0] for row in tx.rows(sql("gate_names"), (int(gate.kind),))]
         known += _waiting_handlers(tx) if gate.kind is GateKind.HANDLER else []
-    close = difflib.get_close_matches(gate.name, [name for name in known if not name.startswith("dst_")], n=1)
-    return close[0] if close else None
+    return closest_name(gate.name, [name for name in known if not name.startswith("dst_")])
