@@ -7,6 +7,7 @@ NAME. Fails if an entry has no description.
 from __future__ import annotations
 
 import argparse
+import dataclasses
 import enum
 import functools
 import importlib
@@ -23,12 +24,19 @@ import griffe
 import typer
 from tree import report
 
-from redrive.cli.command import ALWAYS, GLOBAL, SETTINGS
+from redrive.bridge import settings as queue_settings
+from redrive.cleanup import options as cleanup_options
+from redrive.cli.command import ALWAYS, GLOBAL
 from redrive.cli.main import application
-from redrive.config.settings import Settings, env_of, flag_of
+from redrive.config.limits import BREAKER_OPTIONS, LIMIT_OPTIONS
+from redrive.config.settings import DECLARED, env_of, flag_of
 from redrive.domain.gates import Rate
+from redrive.domain.options import Option, options_of
 from redrive.domain.outcome import Category
 from redrive.domain.policy import Policy
+from redrive.domain.recovery_rules import Ceiling, RecoveryRules
+from redrive.ledger.tables.retention import RetentionRules
+from redrive.scheduling import definition as schedule_definition
 
 ROOT = Path(__file__).resolve().parent.parent
 PAGES = ("configuration.md", "cli.md", "python-api.md", "errors.md")
@@ -61,6 +69,16 @@ INTERNAL = {
     "WorkerSettings": "for_threads runs",
 }
 """Members meant only for redrive's own packages, by class. The Python API reference omits them."""
+TABLES = {
+    "retention": options_of(RetentionRules),
+    "limits": LIMIT_OPTIONS,
+    "breaker": BREAKER_OPTIONS,
+    "schedules": schedule_definition.OPTIONS,
+    "recovery": options_of(RecoveryRules),
+    "queues": queue_settings.OPTIONS,
+    "cleanup": cleanup_options.OPTIONS,
+}
+"""The options of each table in the configuration file."""
 MICROSECONDS = {"d": 86_400_000_000, "h": 3_600_000_000, "m": 60_000_000, "s": 1_000_000}
 
 
@@ -124,17 +142,50 @@ def classes(module: Any) -> Iterator[Any]:
 # Configuration and errors.
 
 
+def toml_value(value: Any) -> str:
+    """Format a value as it is written in a TOML file."""
+    if dataclasses.is_dataclass(value) and not isinstance(value, Rate):
+        pairs = [f"{item.name} = {toml_value(getattr(value, item.name))}" for item in dataclasses.fields(value)]
+        return f"{{ {', '.join(pairs)} }}"
+    return json.dumps(str(value) if isinstance(value, Rate) else value, default=sorted)
+
+
+def option_row(key: str, option: Option) -> list[str]:
+    """Return an option's key, default and description."""
+    default = "Unset" if option.default in (None, "") else f"`{toml_value(option.written_default)}`"
+    if option.default_text:
+        default = prose(option.default_text)
+    return [
+        f"`{key}`",
+        default if "@" in default else default[0].upper() + default[1:],
+        prose(option.description) or MISSING,
+    ]
+
+
 def settings() -> Iterator[str]:
     """List the top-level settings."""
-    described = attributes(source()["redrive.config.settings.Settings"])
     rows = []
-    for name, value, _ in Settings(actor="user@host").items():
-        overrides = f"`{env_of(name)}`, `{flag_of(name)}`" if name in SETTINGS else "File only"
-        default = "Unset" if value is None else f"`{json.dumps(value)}`"
-        if name not in SETTINGS or name == "retention":
-            default = f"See [{name}](#{name})"
-        rows.append((f"`{name}`", default, described.get(name, MISSING), overrides))
+    for name, setting in DECLARED.items():
+        key, default, text = option_row(name, setting.option)
+        overrides = "File only" if setting.type.metavar is None else f"`{env_of(name)}`, `{flag_of(name)}`"
+        rows.append((key, f"See [{name}](#{name})" if setting.type.is_table else default, text, overrides))
     yield table(("Setting", "Default", "Description", "Variable and option"), rows)
+
+
+def options(name: str) -> Iterator[str]:
+    """List the options of one table."""
+    header, rows = (
+        ["Key", "Default", "Description"],
+        {key: option_row(key, entry) for key, entry in TABLES[name].items()},
+    )
+    if name == "queues":
+        header.append("Kinds")
+        for key, row in rows.items():
+            row.append(
+                ", ".join(f"`{kind}`" for kind, broker in queue_settings.KINDS.items() if key in broker.options)
+                or "All"
+            )
+    yield table(header, rows.values())
 
 
 def errors() -> Iterator[str]:
@@ -290,6 +341,8 @@ def literal(value: Any, *, duration: bool = False) -> str:
         ]
         arguments = [f"{name}={literal(getattr(value, name), duration=name != 'max_attempts')}" for name in names]
         return f"Policy({', '.join(arguments)})"
+    if isinstance(value, Ceiling):
+        return f"Ceiling({literal(value.deliveries)}, {literal(value.rate)})"
     if isinstance(value, Rate):
         return f'Rate.parse("{value}")'
     if isinstance(value, int) and duration:
@@ -299,9 +352,20 @@ def literal(value: Any, *, duration: bool = False) -> str:
     return json.dumps(value) if isinstance(value, str) else repr(value)
 
 
+def declared_options(cls: Any) -> dict[str, Option]:
+    """Return the options that a dataclass declares on its fields, by attribute."""
+    model = (
+        getattr(importlib.import_module(cls.canonical_path.rpartition(".")[0]), cls.name)
+        if "dataclass" in cls.labels
+        else None
+    )
+    return {option.attribute or key: option for key, option in options_of(model).items()} if model else {}
+
+
 def fields(cls: Any) -> str:
     """List a class's fields, enum members and documented attributes."""
-    described = attributes(cls)
+    declared = declared_options(cls)
+    described = attributes(cls) | {name: prose(option.description) for name, option in declared.items()}
     arguments = {one.name for one in sections(cls, "parameters")}
     lines = []
     for one in public(cls):
@@ -309,8 +373,13 @@ def fields(cls: Any) -> str:
         is_field = "dataclass" in cls.labels or "__init__" not in cls.all_members
         if one.is_attribute and (text or (is_field and one.name not in arguments)):
             hint = f": {one.annotation}" if one.annotation else ""
-            has_default = one.value and is_field and not str(one.value).startswith("field(")
+            has_default = (
+                one.value and is_field and one.name not in declared and not str(one.value).startswith("field(")
+            )
             default = f" = {default_value(one.value, one.annotation, one)}" if has_default else ""
+            if one.name in declared:
+                is_required = "MISSING" in str(one.value)
+                default = "" if is_required else f" = {literal(declared[one.name].default)}"
             lines.append(f"- `{one.name}{hint}{default}`" + (f": {text}" if text else ""))
     return "\n".join(lines)
 

@@ -967,7 +967,7 @@ def test_rules_are_read_and_written_as_text_and_as_a_table() -> None:
         ({"delivered": "59m"}, "delivered must be at least 1h"),
         ({"delivered": "soon"}, "delivered"),
         ({"delivered": True}, "delivered must be a duration"),
-        ({"delievered": "1d"}, "'delievered'; valid rules: delivered, no_op"),
+        ({"delievered": "1d"}, "delievered is not a setting"),
         ("hunter2", "unknown retention rule;"),
         (5, "retention must be a table"),
     ],

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from tests.wording import mentions
 
-from redrive.cleanup.options import _READERS as READERS
+from redrive.cleanup.options import OPTIONS as CLEANUP_OPTIONS
 from redrive.config.limits import told
 from redrive.config.settings import DEFAULT, NAMES, Settings, default_actor, env_of, flag_of, load
 from redrive.domain.breaker import BreakerRules
@@ -94,7 +94,7 @@ def test_recovery_rules_are_a_table_and_shown_as_a_sentence(tmp_path: Path) -> N
         "approver 100,000 at 100/s",
         "60 min",
     )
-    for wrong, said in (("approve_ower = 1", ": approve_over"), ("proof_for = 3", "causes")):
+    for wrong, said in (("approve_ower = 1", "did you mean approve_over"), ("proof_for = 3", "causes")):
         (tmp_path / "redrive.toml").write_text(f"[recovery]\n{wrong}\n")
         with pytest.raises(ConfigError, match=said):
             load(environ={}, cwd=tmp_path)
@@ -246,8 +246,8 @@ def test_variables_that_hold_secrets_are_not_settings(tmp_path: Path) -> None:
         ("lease", "-1s", "must not be negative"),
         ("lease", "nan", "not a duration"),
         ("drain", "2h", "0 s to 1 h"),
-        ("processes", "0", "must be 1 to 256"),
-        ("processes", "1000", "must be 1 to 256"),
+        ("processes", "0", "1 to 256"),
+        ("processes", "1000", "1 to 256"),
         ("max_payload", "0", "1 byte to 256 MiB"),
         ("max_payload", "1GiB", "must be a size"),
         ("max_payload", "lots", "must be a size"),
@@ -351,7 +351,7 @@ TABLES_WITH = {
     "retention": ["delivered"],
     "recovery": [each.name for each in fields(RecoveryRules)],
     "schedules.nightly": ["cron", "timezone", "handler", "payload", "tenant", "catch_up", "overlap", "jitter"],
-    "cleanup.notes": list(READERS),
+    "cleanup.notes": list(CLEANUP_OPTIONS),
     "queues.orders": ["kind", "url", "queue", "policy", "timeout", "import", "max_message"],
 }
 POLICY = {"table": '"note"', "tenant": '"owner"', "age": '"made"', "keep": '"1y"', "holds": "false"}
@@ -409,7 +409,7 @@ def test_there_is_a_thread_for_each_slot_unless_a_layer_says_otherwise(tmp_path:
     assert load({"slots": "9"}, environ={}, cwd=tmp_path).worker().thread_limit == 4
     back = load({"threads": "slots"}, environ={}, cwd=tmp_path)
     assert (back.threads, back.worker(WorkerSettings(slots=6, threads=2)).thread_limit) == (None, 6)
-    with pytest.raises(ConfigError, match="a whole number, or slots"):
+    with pytest.raises(ConfigError, match="a whole number.*slots"):
         load({"threads": "many"}, environ={}, cwd=tmp_path)
 
 
@@ -462,7 +462,7 @@ def test_limits_and_breaker_are_tables_of_a_file_alone(tmp_path: Path) -> None:
     ("text", "message", "hint"),
     [
         ('[limits.tenants.acme]\nrate = "1/s"', "limits.tenants", "did you mean tenant?"),
-        ('[limits.tenant.acme]\nrates = "1/s"', "limits.tenant.acme.rates", "did you mean rate?"),
+        ('[limits.tenant.acme]\nrates = "1/s"', "limits.tenant.acme: rates", "did you mean rate?"),
         ('[limits.tenant.acme]\nrate = "fast"', "limits.tenant.acme: not a rate", "5/s"),
         ("[limits.tenant.acme]\nconcurrency = 0", "concurrency must be 1 to", "pause"),
         ("[limits.handler.mail]\nweight = 2", "weight can", "--tenant"),
@@ -517,7 +517,7 @@ def test_schedules_are_a_table_of_a_file(tmp_path: Path) -> None:
     [
         ('cron = "0 0 30 2 *"', r"schedules\.s: 0 0 30 2 \* is never due"),
         ('cron = "0 25 * * *"', r"schedules\.s: .*hour.*'25'.* 0 .* 23"),
-        ('chron = "0 2 * * *"', r"schedules\.s\.chron"),
+        ('chron = "0 2 * * *"', r"schedules\.s: chron"),
         ('cron = "0 2 * * *"\ntimezone = "Europe/Brelin"', "time zone 'Europe/Brelin'"),
         ('cron = "0 2 * * *"\ntimezone = "../passwd"', "unknown time zone"),
         ('cron = "0 2 * * *"\nevery = "1h"', "either cron or every"),
@@ -525,7 +525,7 @@ def test_schedules_are_a_table_of_a_file(tmp_path: Path) -> None:
         ('every = "1h"\noverlap = "buffer"', "overlap.*buffer_one, skip, allow"),
         ('every = "1h"\npayload = 3', "payload.*object"),
         ('every = "1h"\ntimezone = "Asia/Tokyo"', "timezone.*every"),
-        ("cron = 5", "cron.*not int"),
+        ("cron = 5", "cron must be text"),
     ],
 )
 def test_a_schedule_that_cannot_be_is_refused_with_its_place(tmp_path: Path, line: str, said: str) -> None:

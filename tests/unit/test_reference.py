@@ -7,21 +7,14 @@ import re
 import shutil
 import subprocess
 import sys
-import tomllib
-from dataclasses import fields, replace
 from pathlib import Path
 
 import pytest
 from tests.unit.test_cli_help import COMMANDS
 
-from redrive.cleanup import options
 from redrive.config import limits, settings
-from redrive.config.parsers import READERS
 from redrive.domain.outcome import Category, OutcomeKind
-from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import RedriveError
-from redrive.ledger.tables.retention import RetentionRules
-from redrive.scheduling.definition import OPTIONS
 
 ROOT = Path(__file__).parents[2]
 
@@ -58,32 +51,8 @@ def test_every_command_and_option_is_listed() -> None:
             assert flags <= shared | (set() if path == "redrive" else keys("cli.md", path)), path
 
 
-def test_every_setting_and_variable_is_listed() -> None:
-    expected = {
-        "Settings": set(settings.NAMES),
-        "Environment variables": settings._ABOUT_CONFIG,
-        "retention": {one.name for one in fields(RetentionRules)},
-        "limits": set(limits._LIMIT),
-        "breaker": {*limits._BREAKER, *limits._OTHERS},
-        "schedules": set(OPTIONS),
-        "recovery": {one.name for one in fields(RecoveryRules)},
-    }
-    assert {heading: keys("configuration.md", heading) for heading in expected} == expected
-    assert keys("sweeps.md", "Policy options") >= set(options._READERS)
-
-
-@pytest.mark.parametrize(
-    ("name", "required"),
-    [("retention", ""), ("breaker", ""), ("recovery", ""), ("limits", "[tenant.a]"), ("schedules", "[a]\nevery = 60")],
-)
-def test_documented_table_defaults_match_the_parsers(name: str, required: str) -> None:
-    defaults = re.findall(r"^\| `(\w+)` \| `(.+?)` \|", section("configuration.md", name), re.MULTILINE)
-    explicit = "\n".join([required, *(f"{key} = {value}" for key, value in defaults)])
-    assert defaults
-    documented, actual = (READERS[name](tomllib.loads(text), False) for text in (explicit, required))
-    if name == "schedules":  # Timings compare by identity.
-        documented["a"] = replace(documented["a"], timing=actual["a"].timing)
-    assert documented == actual
+def test_every_variable_that_is_not_a_setting_is_listed() -> None:
+    assert keys("configuration.md", "Environment variables") == settings._ABOUT_CONFIG
 
 
 def test_the_configuration_example_follows_the_documented_precedence(tmp_path: Path) -> None:

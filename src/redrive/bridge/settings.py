@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import difflib
 import re
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, fields
+from collections.abc import Mapping
+from dataclasses import MISSING, dataclass, fields
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from redrive.domain.handlers import QUEUE_PREFIX
+from redrive.domain.options import boolean, errors_at, integer_in, one_of, option, options_of, read_table
 from redrive.domain.policy import JOBS, OnUnknown, Policy
 from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.errors import ConfigError, InvalidInput
@@ -44,71 +44,126 @@ KINDS: Final = {
 }
 
 
+def _text(raw: Any, key: str) -> str:
+    return check_label(raw, key, max_length=4096)
+
+
+def _name(raw: Any, key: str) -> str:
+    if len(_text(raw, key).encode()) > 255:
+        raise InvalidInput(f"{key} is longer than 255 bytes")
+    return str(raw)
+
+
+def _seconds(raw: Any, key: str) -> float:
+    if not (microseconds := duration_us(raw, key)):
+        raise InvalidInput(f"{key} must be greater than 0")
+    return microseconds / 1e6
+
+
+def _start(raw: Any, key: str) -> str:
+    if not re.fullmatch("beginning|end|group:.+", _text(raw, key)):
+        raise InvalidInput(f'{key} must be "beginning", "end" or "group:NAME"')
+    return str(raw)
+
+
+def _bindings(raw: Any, key: str) -> tuple[tuple[str, str], ...]:
+    def is_patterns(value: Any) -> bool:
+        return isinstance(value, list | tuple) and all(isinstance(pattern, str) for pattern in value)
+
+    if not isinstance(raw, Mapping) or not all(map(is_patterns, raw.values())):
+        hint = 'for example: bindings = { shop = ["order.*"] }; use "#" for a fanout or headers exchange'
+        raise InvalidInput(f"{key} must map each exchange to a list of routing key patterns", hint=hint)
+    return tuple((_name(exchange, key), pattern) for exchange, patterns in raw.items() for pattern in patterns)
+
+
+def _policy(raw: Any, key: str) -> Policy:
+    names = [item.name for item in fields(Policy)]
+    if isinstance(raw, Mapping) and raw.keys() <= set(names):
+        # Policy reads numbers as microseconds, but in configuration they are seconds.
+        durations = raw.keys() & {"max_age", "base", "cap", "floor", "retry_after_cap"}
+        raw = Policy(**{**raw, **{name: f"{duration_us(raw[name], name)}us" for name in durations}})
+    if not isinstance(raw, Policy):
+        raise InvalidInput(f"policy must be a table with any of: {', '.join(names)}")
+    if raw.on_unknown is OnUnknown.CONFIRM:
+        raise InvalidInput("policy on_unknown must be retry or hold, because a broker cannot confirm a past publish")
+    return raw
+
+
 @dataclass(frozen=True, slots=True)
 class QueueSettings:
     """One queue on a broker. Durations are in seconds.
 
     Attributes:
         name: The queue's name in redrive, which is also the destination of its deliveries.
-        kind: ``rabbitmq``, ``sqs``, ``redis-stream`` or ``bullmq``.
-        url: The broker's URL, or an ``env:`` or ``file:`` reference to it. For SQS, an optional endpoint or queue URL.
-        queue: The queue's name on the broker. Defaults to ``name``, or is empty if only ``exchange`` is set.
-        dead: The name of its dead-letter queue or stream.
-        exchange: The RabbitMQ exchange for new messages. By default they go directly to ``queue``.
-        routing_key: The routing key to use with ``exchange``.
-        region: The AWS region. Defaults to the region in ``url``, then to the AWS configuration.
-        prefix: The BullMQ key prefix.
-        group: The Redis consumer group.
-        reclaim: Time after which another consumer takes over an unacknowledged Redis stream entry.
-        ca_file: PEM file of certificate authorities to trust.
-        cert_file: PEM file of the client certificate.
-        key_file: PEM file of the client certificate's key, if separate.
-        timeout: Time limit for connecting and for each response.
-        policy: The retry policy for publishing.
-        max_message: The broker's message size limit in bytes, if it is not the default.
-        consume: The handler that runs the queue's messages.
-        key: The header or JSON field that holds a consumed message's idempotency key.
-        tenant: The header or JSON field that holds a consumed message's tenant.
-        max_backlog: Number of waiting jobs at which consuming stops.
-        auto_import: Whether workers import dead letters continuously. Written ``import``.
-        idempotent: Whether the queue's consumer can safely process a message twice.
-        watch: How long a replay waits to see whether a message is dead-lettered again.
         sandboxed: Whether a test sandbox has replaced the broker. Not a configuration option.
-        default_origin: Whether dead letters that do not identify their origin belong to this queue.
-        bindings: Every RabbitMQ binding of the queue, as (exchange, routing key pattern). It identifies the origin of a
-            dead letter that records only its route.
-        start: Where a new Redis consumer group starts: ``beginning``, ``end``, or ``group:NAME`` for the position of
-            another group. Required if another group has read the stream.
     """
 
     name: str
-    kind: str
-    url: str = field(default="", repr=False)
-    queue: str = ""
-    dead: str | None = None
-    exchange: str = ""
-    routing_key: str = ""
-    region: str | None = None
-    prefix: str = "bull"
-    group: str = "redrive"
-    reclaim: float = 30.0
-    ca_file: str | None = None
-    cert_file: str | None = None
-    key_file: str | None = None
-    timeout: float = 10.0
-    policy: Policy = JOBS
-    max_message: int | None = None
-    consume: str | None = None
-    key: str | None = None
-    tenant: str | None = None
-    max_backlog: int = 10_000
-    auto_import: bool = False
-    idempotent: bool = False
-    watch: float | None = None
+    kind: str = option(
+        MISSING,
+        one_of(KINDS),
+        "The broker: ``rabbitmq``, ``sqs``, ``redis-stream`` or ``bullmq``.",
+        default_text="required",
+    )
+    url: str = option(
+        "",
+        _text,
+        "The broker's URL, or a reference to it: ``env:NAME`` or ``file:/absolute/path``.",
+        default_text="required, except for SQS",
+        secret=True,
+    )
+    queue: str = option(
+        "", _name, "The queue or stream on the broker.", default_text="the table's name, unless ``exchange`` is set"
+    )
+    dead: str | None = option(None, _name, "The dead-letter queue or stream, for consuming and importing.")
+    exchange: str = option("", _name, "Publish through this exchange instead of directly to ``queue``.")
+    routing_key: str = option("", _name, "The routing key to use with ``exchange``.")
+    region: str | None = option(None, _name, "The AWS region.", default_text="from ``url`` or the AWS configuration")
+    prefix: str = option("bull", _name, "The BullMQ key prefix.")
+    group: str = option("redrive", _name, "The Redis consumer group.")
+    reclaim: float = option(
+        30.0, _seconds, "Time after which another worker takes over an unacknowledged entry.", unit="s"
+    )
+    ca_file: str | None = option(
+        None, _text, "PEM file of certificate authorities to trust.", default_text="public authorities"
+    )
+    cert_file: str | None = option(None, _text, "PEM file of the client certificate.")
+    key_file: str | None = option(None, _text, "PEM file of the client certificate's unencrypted key, if separate.")
+    timeout: float = option(10.0, _seconds, "Time limit for connecting and for each response.", unit="s")
+    policy: Policy = option(JOBS, _policy, "The retry policy for publishing.", default_text="as for jobs")  # noqa: RUF009
+    max_message: int | None = option(
+        None, integer_in(1), "Message size limit, in bytes.", default_text="the broker's default"
+    )
+    consume: str | None = option(None, check_slug, "The handler that runs the queue's messages.")
+    key: str | None = option(
+        None,
+        _name,
+        "Header or JSON field that holds a consumed message's idempotency key.",
+        default_text="the message's ID",
+    )
+    tenant: str | None = option(None, _name, "Header or JSON field that holds a consumed message's tenant.")
+    max_backlog: int = option(10_000, integer_in(1), "Number of waiting jobs at which consuming stops.")
+    auto_import: bool = option(False, boolean, "Whether workers import dead letters continuously.", key="import")
+    idempotent: bool = option(False, boolean, "Whether the queue's consumer can safely process a message twice.")
+    watch: float | None = option(
+        None,
+        _seconds,
+        "How long a replay waits to see whether a message is dead-lettered again.",
+        default_text="60 seconds, or on SQS the visibility timeout × (``maxReceiveCount`` + 1)",
+    )
     sandboxed: bool = False
-    default_origin: bool = False
-    bindings: tuple[tuple[str, str], ...] | None = None
-    start: str | None = None
+    default_origin: bool = option(False, boolean, "Whether dead letters of unknown origin belong to this queue.")
+    bindings: tuple[tuple[str, str], ...] | None = option(
+        None,
+        _bindings,
+        "Every binding of the queue. Identifies the origin of a dead letter that records only its route.",
+    )
+    start: str | None = option(
+        None,
+        _start,
+        "Where a new consumer group starts: ``beginning``, ``end``, or ``group:NAME`` for the position of another "
+        "group. Required if another group has read the stream.",
+    )
 
     @property
     def handler(self) -> str:
@@ -131,14 +186,14 @@ class QueueSettings:
         """Return a TLS context that verifies the broker. Raises :class:`ConfigError` if a file is unusable."""
         import ssl
 
-        option = "ca_file"
+        failed_key = "ca_file"
         try:
             context = ssl.create_default_context(cafile=self.ca_file)
             if self.cert_file:
-                option = "cert_file or key_file"
+                failed_key = "cert_file or key_file"
                 context.load_cert_chain(self.cert_file, self.key_file, password="")
         except OSError:
-            problem = f"queues.{self.name}: {option} is not a readable, unencrypted PEM file"
+            problem = f"queues.{self.name}: {failed_key} is not a readable, unencrypted PEM file"
             raise ConfigError(problem, param="queues") from None
         return context
 
@@ -154,35 +209,28 @@ class QueueSettings:
         return url
 
 
+OPTIONS: Final = options_of(QueueSettings)
+
+
 def parse_queues(tables: Mapping[str, Any]) -> dict[str, QueueSettings]:
     """Validate the ``[queues]`` table without reading secrets or contacting a broker. Raises :class:`ConfigError`."""
     if not isinstance(tables, Mapping):
         raise ConfigError("queues must map each queue's name to its options", param="queues")
     queues = {}
     for name, table in tables.items():
-        try:
+        with errors_at(f"queues.{name}", param="queues", kind=ConfigError):
             check_slug(name, "the name", max_length=80)
             queues[name] = table if isinstance(table, QueueSettings) else _parse(name, table)
-        except InvalidInput as error:
-            raise ConfigError(f"queues.{name}: {error.message}", param="queues", hint=error.hint) from None
     return queues
 
 
 def _parse(name: str, table: Any) -> QueueSettings:
     if not isinstance(table, Mapping):
         raise InvalidInput("expected a table, such as [queues.orders]")
-    kind = table.get("kind")
-    if not isinstance(kind, str) or kind not in KINDS:
-        raise InvalidInput(f"kind must be one of {', '.join(KINDS)}")
-    allowed = sorted(_COMMON | KINDS[kind].options)
-    values = {}
-    for option, raw in table.items():
-        if option not in allowed:
-            near = difflib.get_close_matches(str(option), allowed, 1, 0.75)
-            hint = f"did you mean {near[0]}?" if near else f"the options are: {', '.join(allowed)}"
-            raise InvalidInput(f"{option!r} is not an option of {kind} queues", hint=hint)
-        read: Callable[[Any, str], Any] = _READERS.get(option, _name)
-        values["auto_import" if option == "import" else option] = read(raw, option)
+    kind = OPTIONS["kind"](table.get("kind"), "kind")
+    allowed = {key: OPTIONS[key] for key in sorted(_COMMON | KINDS[kind].options)}
+    # A stricter similarity avoids a misleading suggestion for an option of another kind of broker.
+    values = read_table(table, allowed, noun=f"an option of {kind} queues", listing="the options are", similarity=0.75)
     url = values.get("url", "")
     if "exchange" not in values:
         values.setdefault("queue", (kind == "sqs" and _queue_in(url)) or name)
@@ -246,72 +294,3 @@ def _check_url(settings: QueueSettings, url: str) -> None:
         raise InvalidInput("an SQS url cannot contain credentials", hint="use the AWS credential chain")
     if settings.kind == "sqs" and _queue_in(url) not in ("", settings.queue):
         raise InvalidInput("url and queue name different queues", hint="set queue to the last part of the URL")
-
-
-def _text(raw: Any, option: str) -> str:
-    return check_label(raw, option, max_length=4096)
-
-
-def _name(raw: Any, option: str) -> str:
-    if len(_text(raw, option).encode()) > 255:
-        raise InvalidInput(f"{option} is longer than 255 bytes")
-    return str(raw)
-
-
-def _boolean(raw: Any, option: str) -> bool:
-    if not isinstance(raw, bool):
-        raise InvalidInput(f"{option} must be true or false")
-    return raw
-
-
-def _count(raw: Any, option: str) -> int:
-    if isinstance(raw, bool) or not isinstance(raw, int) or raw < 1:
-        raise InvalidInput(f"{option} must be a whole number greater than 0")
-    return raw
-
-
-def _seconds(raw: Any, option: str) -> float:
-    if not (microseconds := duration_us(raw, option)):
-        raise InvalidInput(f"{option} must be greater than 0")
-    return microseconds / 1e6
-
-
-def _start(raw: Any, option: str) -> str:
-    if not re.fullmatch("beginning|end|group:.+", _text(raw, option)):
-        raise InvalidInput(f'{option} must be "beginning", "end" or "group:NAME"')
-    return str(raw)
-
-
-def _bindings(raw: Any, option: str) -> tuple[tuple[str, str], ...]:
-    def is_patterns(value: Any) -> bool:
-        return isinstance(value, list | tuple) and all(isinstance(pattern, str) for pattern in value)
-
-    if not isinstance(raw, Mapping) or not all(map(is_patterns, raw.values())):
-        hint = 'for example: bindings = { shop = ["order.*"] }; use "#" for a fanout or headers exchange'
-        raise InvalidInput(f"{option} must map each exchange to a list of routing key patterns", hint=hint)
-    return tuple((_name(exchange, option), pattern) for exchange, patterns in raw.items() for pattern in patterns)
-
-
-def _policy(raw: Any, option: str) -> Policy:
-    names = [item.name for item in fields(Policy)]
-    if isinstance(raw, Mapping) and raw.keys() <= set(names):
-        # Policy reads numbers as microseconds, but in configuration they are seconds.
-        durations = raw.keys() & {"max_age", "base", "cap", "floor", "retry_after_cap"}
-        raw = Policy(**{**raw, **{name: f"{duration_us(raw[name], name)}us" for name in durations}})
-    if not isinstance(raw, Policy):
-        raise InvalidInput(f"policy must be a table with any of: {', '.join(names)}")
-    if raw.on_unknown is OnUnknown.CONFIRM:
-        raise InvalidInput("policy on_unknown must be retry or hold, because a broker cannot confirm a past publish")
-    return raw
-
-
-_READERS: Final[Mapping[str, Callable[[Any, str], Any]]] = {
-    **dict.fromkeys(("url", "ca_file", "cert_file", "key_file"), _text),
-    **dict.fromkeys(("import", "idempotent", "default_origin"), _boolean),
-    **dict.fromkeys(("max_message", "max_backlog"), _count),
-    **dict.fromkeys(("timeout", "reclaim", "watch"), _seconds),
-    "consume": check_slug,
-    "policy": _policy,
-    "start": _start,
-    "bindings": _bindings,
-}

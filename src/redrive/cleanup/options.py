@@ -12,9 +12,8 @@
 
 from __future__ import annotations
 
-import difflib
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
 from typing import Any, Final
 
@@ -35,6 +34,19 @@ from redrive.cleanup.policy import (
 )
 from redrive.domain.gates import Rate
 from redrive.domain.handlers import OWN_RETENTION
+from redrive.domain.options import (
+    Option,
+    Reader,
+    boolean,
+    errors_at,
+    integer_in,
+    one_of,
+    optional,
+    options_of,
+    read_table,
+    string,
+)
+from redrive.domain.policy import JOBS
 from redrive.domain.values import check_slug, duration_us
 from redrive.errors import InvalidInput
 
@@ -49,8 +61,6 @@ _REQUIRED: Final = {
     "keep": 'for example, keep = "180d"',
     "holds": "set holds = false if no row is ever under a legal hold",
 }
-_Reader = Callable[[Any, str], Any]
-_OF_HEALTH: Final = ("replica_lag", "wal_backlog", "vacuum", "query")
 
 
 def parse_policies(table: Mapping[str, Any]) -> dict[str, RetentionPolicy]:
@@ -61,16 +71,18 @@ def parse_policies(table: Mapping[str, Any]) -> dict[str, RetentionPolicy]:
         if isinstance(values, RetentionPolicy):
             found[name] = values
             continue
-        _check_options(values, _READERS, where)
-        try:
-            found[name] = build(name, **values)
-        except InvalidInput as exc:
-            raise InvalidInput(f"{where}: {exc.message}", param="cleanup", hint=exc.hint) from None
+        with errors_at(where, param="cleanup"):
+            found[name] = _read_policy(name, values)
     return found
 
 
 def build(name: str, **options: Any) -> RetentionPolicy:
     """Build one policy from its options. Raises :class:`InvalidInput`."""
+    return _read_policy(name, options)
+
+
+def _read_policy(name: str, table: object) -> RetentionPolicy:
+    read = _read(table, OPTIONS)
     check_slug(name, "name", max_length=100)
     if ":" in name:
         raise InvalidInput(
@@ -80,7 +92,6 @@ def build(name: str, **options: Any) -> RetentionPolicy:
         )
     if name == OWN_RETENTION:
         raise InvalidInput(f"{name} is reserved for the ledger's own retention", param="name")
-    read = _read(options, _READERS)
     if "expires" in read:
         if "age" in read:
             raise InvalidInput("age and expires cannot be combined", param="expires", hint="remove one of them")
@@ -127,10 +138,8 @@ def _child_holds(children: Iterable[Child]) -> Iterator[Holds | RowHold]:
         yield from _child_holds(child.children)
 
 
-def _read(raw: Mapping[str, Any], readers: Mapping[str, _Reader], parent: str | None = None) -> dict[str, Any]:
-    """Parse each option of a table with its reader."""
-    _check_options(raw, readers, parent or "cleanup")
-    return {name: readers[name](value, f"{parent}.{name}" if parent else name) for name, value in raw.items()}
+def _read(table: object, readers: Mapping[str, Reader], path: str = "") -> dict[str, Any]:
+    return read_table(table, readers, path, param="cleanup")
 
 
 def _holds(raw: object, option: str) -> tuple[Holds | RowHold, ...]:
@@ -141,7 +150,7 @@ def _holds(raw: object, option: str) -> tuple[Holds | RowHold, ...]:
 
 def _hold(raw: object, option: str) -> Holds | RowHold:
     if isinstance(raw, Mapping) and "table" in raw:
-        readers: dict[str, _Reader] = dict.fromkeys(("table", "tenant", "released", "active"), _identifier)
+        readers: dict[str, Reader] = dict.fromkeys(("table", "tenant", "released", "active"), _identifier)
         holds = Holds(**_read(raw, readers | {"object": _columns, "names": _columns, "where": _condition}, option))
         if holds.object or (holds.tenant and not holds.names):
             return holds
@@ -158,7 +167,7 @@ def _children(raw: object, option: str) -> tuple[Child, ...]:
     if not isinstance(raw, list | tuple) or not all(_has(one, "table", "column") for one in raw):
         hint = 'for example, children = [{ table = "note_line", column = "note_id" }]'
         raise InvalidInput(f"{option} must be a list of tables and columns", param="children", hint=hint)
-    readers: dict[str, _Reader] = {"table": _identifier, "column": _columns, "where": _condition}
+    readers: dict[str, Reader] = {"table": _identifier, "column": _columns, "where": _condition}
     readers |= {"holds": _holds, "children": _children}
     return tuple(Child(**_read(one, readers, option)) for one in raw)
 
@@ -234,8 +243,8 @@ def _tenants(raw: Any, option: str) -> Tenants:
     if ("keep" in raw) != ("unit" in raw):
         hint = 'for example, keep = "retention_days", unit = "d"'
         raise InvalidInput("tenants.keep and tenants.unit must be given together", param=option, hint=hint)
-    readers: dict[str, _Reader] = dict.fromkeys(("table", "column", "keep"), _identifier)
-    return Tenants(**_read(raw, readers | {"unit": _one_of(PERIOD_UNITS)}, option))
+    readers: dict[str, Reader] = dict.fromkeys(("table", "column", "keep"), _identifier)
+    return Tenants(**_read(raw, readers | {"unit": one_of(PERIOD_UNITS)}, option))
 
 
 def _after_delete(raw: Any, option: str) -> tuple[AfterDelete, ...]:
@@ -245,7 +254,7 @@ def _after_delete(raw: Any, option: str) -> tuple[AfterDelete, ...]:
         raise InvalidInput("after_delete must name a handler", param=option, hint=hint)
     if any(_has(job, "table") and not _has(job, "columns") for job in jobs):
         raise InvalidInput("after_delete needs columns if it names a table", param=option, hint=hint)
-    readers: dict[str, _Reader] = {"handler": check_slug, "columns": _identifiers, "table": _identifier}
+    readers: dict[str, Reader] = {"handler": check_slug, "columns": _identifiers, "table": _identifier}
     return tuple(AfterDelete(**_read(job, readers, option)) for job in jobs)
 
 
@@ -256,16 +265,10 @@ def _rate(raw: object, option: str) -> Rate:
 
 
 def _health(raw: object, option: str) -> Health:
-    _check_options(raw, _OF_HEALTH, "health")
-    given = dict(raw) if isinstance(raw, Mapping) else {}
-    lag, backlog, query = given.get("replica_lag"), given.get("wal_backlog"), given.get("query")
-    if query is not None and not isinstance(query, str):
-        raise InvalidInput("health.query must be text", param="health")
+    readers = {"replica_lag": optional(duration_us), "wal_backlog": optional(integer_in(1, 2**62))}
+    values = _read(raw, readers | {"vacuum": boolean, "query": errors_at(param=option)(optional(string))}, option)
     return Health(
-        None if lag is None else duration_us(lag, "health.replica_lag"),
-        None if backlog is None else _count(2**62)(backlog, "health.wal_backlog"),
-        _switch(given.get("vacuum", False), "health.vacuum"),
-        query,
+        values.get("replica_lag"), values.get("wal_backlog"), values.get("vacuum", False), values.get("query")
     )
 
 
@@ -288,7 +291,7 @@ def _timeout(raw: timedelta | float | str, option: str) -> int:
     return found
 
 
-def _qualified(max_parts: int) -> _Reader:
+def _qualified(max_parts: int) -> Reader:
     """Return a reader for one name or a list of names, each with up to ``max_parts`` parts separated by dots."""
 
     def read(raw: object, option: str) -> tuple[str, ...]:
@@ -311,79 +314,65 @@ def _identifier(value: object, option: str, max_parts: int = 1) -> str:
     return str(value)
 
 
-def _one_of(choices: Mapping[str, int]) -> _Reader:
-    def read(raw: object, option: str) -> str:
-        if not isinstance(raw, str) or raw not in choices:
-            raise InvalidInput(f"{option} must be one of: {', '.join(choices)}", param=option)
-        return raw
-
-    return read
-
-
 def _database(raw: object, option: str) -> str:
     if not isinstance(raw, str):
         raise InvalidInput("database must be text", param="database", hint="use a URL or env:NAME")
     return raw
 
 
-def _switch(raw: object, option: str) -> bool:
-    if not isinstance(raw, bool):
-        raise InvalidInput(f"{option} must be true or false", param=option)
-    return raw
-
-
-def _count(most: int) -> Callable[[object, str], int]:
-    def read(raw: object, option: str) -> int:
-        if isinstance(raw, bool) or not isinstance(raw, int) or not 1 <= raw <= most:
-            raise InvalidInput(f"{option} must be a whole number from 1 to {most:,}", param=option)
-        return raw
-
-    return read
-
-
-_READERS: Final[Mapping[str, _Reader]] = {
-    "table": _identifier,
-    "tenant": _tenant,
-    "age": _age,
-    "keep": _keep,
-    "holds": _holds,
-    "key": _columns,
-    "unit": _one_of(UNITS),
-    "expires": _age,
-    "where": _condition,
-    "soft_delete": _identifier,
-    "max_share": _share,
-    "children": _children,
-    "anonymise": _anonymise,
-    "function": _function,
-    "database": _database,
-    "enabled": _switch,
-    "batch": _count(BATCH),
-    "partition": _count(10_000_000),
-    "divide": _function,
-    "tenants": _tenants,
-    "health": _health,
-    "lock_timeout": _timeout,
-    "statement_timeout": _timeout,
-    "archive": _keep,
-    "after_delete": _after_delete,
-    "max_attempts": _count(1000),
-    "max_age": duration_us,
-    "rate": _rate,
-    "not_owned_by": _qualified(3),
-    "delete_unexpired": _qualified(2),
-    "allow_scans": _switch,
-}
-
-
-def _check_options(values: object, known: Iterable[str], where: str) -> None:
-    known = tuple(known)
-    if not isinstance(values, Mapping):
-        raise InvalidInput(
-            f"{where} must be a table", param="cleanup", hint=f"its options include {', '.join(known[:5])}"
-        )
-    for option in values:
-        if option not in known:
-            near = difflib.get_close_matches(str(option), known, 1)
-            hint = f"did you mean {near[0]}?" if near else f"valid options: {', '.join(known)}"
-            raise InvalidInput(f"{where}.{option} is not known", param="cleanup", hint=hint)
+OPTIONS: Final = options_of(
+    RetentionPolicy,
+    table=Option(_identifier, "The table, optionally with its schema.", default_text="required"),
+    tenant=Option(
+        _tenant, "The tenant column, [a foreign-key path](sweeps.md#tenants), or ``false``.", default_text="required"
+    ),
+    age=Option(_age, "A timestamp column or SQL expression.", default_text="required, or ``expires``"),
+    keep=Option(
+        _keep, "The retention period, such as ``90d``, ``84mo`` or ``7y``.", default_text="required with ``age``"
+    ),
+    holds=Option(
+        _holds, "One [hold source](sweeps.md#legal-holds), a list of them, or ``false``.", default_text="required"
+    ),
+    key=Option(_columns, "A unique key: one column or a list."),
+    unit=Option(one_of(UNITS), "``s``, ``ms`` or ``us``, if timestamps are numbers counted from 1970."),
+    expires=Option(
+        _age,
+        "An expiry column or SQL expression, in place of ``age``. ``keep`` is then an optional grace period.",
+        default_text="unset",
+    ),
+    where=Option(_condition, "An SQL condition on the table's columns, such as ``status = 'closed'``."),
+    soft_delete=Option(_identifier, "A time or flag column to set instead of deleting the row."),
+    max_share=Option(
+        _share, 'Largest share of a table that a sweep may delete without confirmation, such as ``"20%"``.'
+    ),
+    children=Option(_children, "[Tables whose rows are deleted with the row](sweeps.md#children-and-foreign-keys)."),
+    anonymise=Option(_anonymise, "Columns to overwrite instead of deleting the row."),
+    function=Option(_function, "Python only: a [function](sweeps.md#custom-functions) that removes the rows."),
+    database=Option(_database, "A database URL or ``env:NAME``.", default_text="the ledger's database"),
+    enabled=Option(boolean, "``false`` disables the policy, including sweeps in progress."),
+    batch=Option(integer_in(1, BATCH), "Maximum rows per transaction."),
+    partition=Option(integer_in(1, 10_000_000), "Maximum rows per delivery."),
+    divide=Option(_function, "Python only: a [function](sweeps.md#custom-functions) that partitions a sweep."),
+    tenants=Option(_tenants, "Your [tenants table](sweeps.md#tenants), optionally with a retention period per tenant."),
+    health=Option(_health, "[Conditions that pause a sweep](sweeps.md#running-a-sweep).", default_text="unset"),
+    lock_timeout=Option(_timeout, "How long a batch waits for a lock on PostgreSQL.", unit="ms"),
+    statement_timeout=Option(_timeout, "Time limit for each statement of a batch on PostgreSQL.", unit="ms"),
+    archive=Option(_keep, "How long deleted rows [can be restored](sweep-undo.md)."),
+    after_delete=Option(_after_delete, "[Jobs to enqueue](sweep-undo.md) for each deleted row."),
+    max_attempts=Option(
+        integer_in(1, 1000),
+        "Attempts of each partition before it becomes a dead letter, from 1 to 1,000.",
+        default_text=f"{JOBS.max_attempts}, as for jobs",
+    ),
+    max_age=Option(
+        duration_us,
+        "Time after which an unfinished partition becomes a dead letter, including time spent waiting.",
+        default_text="365 days",
+    ),
+    rate=Option(_rate, 'Maximum rows per second across all workers, such as ``"500/s"``.', default_text="unlimited"),
+    not_owned_by=Option(_qualified(3), "Foreign-key columns through which legal holds are not inherited."),
+    delete_unexpired=Option(
+        _qualified(2), "Child tables whose rows are deleted before their own policies would delete them."
+    ),
+    allow_scans=Option(boolean, "``true`` lets sweeps run although a large table lacks an index."),
+)

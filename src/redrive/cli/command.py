@@ -18,6 +18,7 @@ from typer.core import TyperCommand, TyperGroup
 
 from redrive.cli.output import Mode, Output
 from redrive.cli.session import Session
+from redrive.config.settings import DECLARED, Setting, flag_of
 from redrive.errors import InvalidInput, NotFound, RedriveError
 from redrive.ledger.queries.criteria import PARAMETERS, refuse_empty
 
@@ -26,8 +27,16 @@ _GLOBAL_PANEL: Final = "Global options"
 _SETTINGS_PANEL: Final = "Settings (also in REDRIVE_* variables and redrive.toml)"
 
 
-def _setting(annotation: Any, *flags: str, text: str, metavar: str | None = None) -> Any:
-    return Annotated[annotation, typer.Option(*flags, help=text, metavar=metavar, rich_help_panel=_SETTINGS_PANEL)]
+def _setting_option(setting: Setting) -> Any:
+    """Return the annotation from which Typer builds a setting's option."""
+    flag, cli_type = flag_of(setting.name), setting.type.cli_type
+    option = typer.Option(
+        f"{flag}/--no-{flag[2:]}" if cli_type is bool else flag,
+        help=setting.option.help("; repeatable" if cli_type == list[str] else ""),
+        metavar=setting.type.metavar or None,
+        rich_help_panel=_SETTINGS_PANEL,
+    )
+    return Annotated[cli_type | None, option]
 
 
 def _global_option(annotation: Any, *flags: str, text: str, **more: Any) -> Any:
@@ -35,145 +44,7 @@ def _global_option(annotation: Any, *flags: str, text: str, **more: Any) -> Any:
 
 
 SETTINGS: Final[Mapping[str, Any]] = {
-    "ledger": _setting(
-        str | None,
-        "--ledger",
-        text="Ledger database or API server: sqlite:///PATH, postgresql://user@host/db or https://host (default: "
-        "sqlite:///redrive.db)",
-        metavar="URL",
-    ),
-    "environment": _setting(
-        str | None,
-        "--environment",
-        text="Environment that the ledger must belong to (default: development)",
-        metavar="NAME",
-    ),
-    "app": _setting(
-        str | None, "--app", text="Import path of your Redrive object, such as shop.tasks:app", metavar="MODULE:ATTR"
-    ),
-    "app_version": _setting(
-        str | None, "--app-version", text="Version of your application, shown in the worker list", metavar="VERSION"
-    ),
-    "slots": _setting(
-        str | None,
-        "--slots",
-        text="Maximum concurrent attempts per process (default: 100, or fewer with synchronous handlers)",
-        metavar="N",
-    ),
-    "lease": _setting(
-        str | None,
-        "--lease",
-        text="Time without a heartbeat before an attempt is considered lost (default: 30s)",
-        metavar="TIME",
-    ),
-    "reap": _setting(
-        str | None, "--reap", text="Interval between checks for expired leases (default: 1s)", metavar="TIME"
-    ),
-    "poll": _setting(
-        str | None, "--poll", text="Maximum interval between checks for due deliveries (default: 5s)", metavar="TIME"
-    ),
-    "drain": _setting(
-        str | None,
-        "--drain",
-        text="Time that running attempts get to finish at shutdown (default: 20s)",
-        metavar="TIME",
-    ),
-    "threads": _setting(
-        str | None, "--threads", text="Threads for synchronous handlers (default: one per slot)", metavar="N"
-    ),
-    "solo_children": _setting(
-        str | None,
-        "--solo-children",
-        text="Maximum isolated processes for jobs suspected of crashing a worker; 0 disables isolation (default: 8, "
-        "or one per slot if fewer)",
-        metavar="N",
-    ),
-    "retry_share": _setting(
-        str | None,
-        "--retry-share",
-        text="Maximum fraction of started attempts that may be retries while first attempts are waiting "
-        "(default: 0.25)",
-        metavar="N",
-    ),
-    "handler": _setting(
-        list[str] | None,
-        "--handler",
-        text="Run only this handler, or those that match a pattern such as 'reports.*'; repeatable (default: all)",
-        metavar="NAME",
-    ),
-    "exclude_handler": _setting(
-        list[str] | None,
-        "--exclude-handler",
-        text="Do not run this handler, or those that match a pattern; repeatable (default: none)",
-        metavar="NAME",
-    ),
-    "processes": _setting(str | None, "--processes", text="Number of worker processes (default: 1)", metavar="N"),
-    "max_payload": _setting(str | None, "--max-payload", text="Maximum payload size (default: 1MiB)", metavar="SIZE"),
-    "allowed_private": _setting(
-        list[str] | None,
-        "--allowed-private",
-        text="Private network to exempt from SSRF protection; repeatable (default: none)",
-        metavar="CIDR",
-    ),
-    "allowed_ports": _setting(
-        list[str] | None,
-        "--allowed-ports",
-        text="Port that webhooks may connect to; repeatable (default: 443)",
-        metavar="PORT",
-    ),
-    "allow_http": _setting(
-        bool | None, "--allow-http/--no-allow-http", text="Let destinations opt in to plain HTTP (default: off)"
-    ),
-    "retention": _setting(
-        str | None,
-        "--retention",
-        text="How long to keep finished deliveries, such as delivered=90d,no_op=7d (default: forever)",
-        metavar="RULES",
-    ),
-    "check_schemas": _setting(
-        bool | None,
-        "--check-schemas/--no-check-schemas",
-        text="Validate payloads against their JSON Schema when publishing (default: off)",
-    ),
-    "mechanism": _setting(
-        str | None,
-        "--mechanism",
-        text="URL of the Redis, RabbitMQ or SQS queue that wakes workers (default: database, which needs no broker)",
-        metavar="URL",
-    ),
-    "log_format": _setting(
-        str | None, "--log-format", text="Log format: text or json (default: text)", metavar="FORMAT"
-    ),
-    "tenant": _setting(
-        str | None,
-        "--tenant",
-        text="Tenant to act on (default: the tenant named default, or the owner of an ID)",
-        metavar="NAME",
-    ),
-    "public_url": _setting(
-        str | None,
-        "--public-url",
-        text="URL or path prefix at which a reverse proxy serves the console and API (default: none)",
-        metavar="URL",
-    ),
-    "trusted_proxies": _setting(
-        list[str] | None,
-        "--trusted-proxies",
-        text="Proxy address or network whose X-Forwarded headers are accepted; repeatable (default: 127.0.0.1)",
-        metavar="CIDR",
-    ),
-    "sign_in_link": _setting(
-        bool | None, "--sign-in-link/--no-sign-in-link", text="Print an admin sign-in link at startup (default: on)"
-    ),
-    "console": _setting(
-        str | None,
-        "--console",
-        text="HOST:PORT of the web console and API, or off (default: 127.0.0.1:8787)",
-        metavar="ADDRESS",
-    ),
-    "actor": _setting(
-        str | None, "--actor", text="Name to record in the audit log (default: user@host)", metavar="NAME"
-    ),
+    name: _setting_option(setting) for name, setting in DECLARED.items() if setting.type.metavar is not None
 }
 GLOBAL: Final[Mapping[str, Any]] = {
     "config": _global_option(str | None, "--config", text="Configuration file (default: redrive.toml)", metavar="FILE"),

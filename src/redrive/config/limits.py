@@ -20,27 +20,79 @@
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Mapping
 from typing import Any, Final
 
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, GateKind, Limit, Rate, WhenFull
+from redrive.domain.options import (
+    Option,
+    Reader,
+    boolean,
+    errors_at,
+    integer,
+    number,
+    one_of,
+    optional,
+    options_of,
+    read_table,
+)
+from redrive.domain.spelling import did_you_mean
 from redrive.domain.values import check_label, duration_us
 from redrive.errors import InvalidInput
 from redrive.ledger.limits.gates import check
 from redrive.ledger.records import span
 
 _KINDS: Final = {kind.label: kind for kind in GateKind}
-_LIMIT: Final = ("rate", "burst", "concurrency", "weight", "max_waiting", "when_full")
-_BREAKER: Final = {
-    "window": "window_us",
-    "open_for": "open_us",
-    "open_at_most": "open_most_us",
-    "disable_after": "disable_us",
-    "probe_every": "probe_us",
-}
-_OTHERS: Final = ("enabled", "share", "volume")
+_WHEN_FULL: Final = {action.label: action for action in WhenFull}
+LIMIT_OPTIONS: Final = options_of(
+    Limit,
+    rate=Option(
+        optional(lambda raw, name: Rate.parse(raw)),
+        "Maximum rate of attempts across all workers, such as ``5/s``, ``100/min`` or ``30/10s``.",
+        default_text="unlimited",
+    ),
+    burst=Option(
+        optional(integer),
+        "Attempts that may start at once. Requires a rate.",
+        default_text="a tenth of a second's worth, at least 1",
+    ),
+    concurrency=Option(optional(integer), "Maximum concurrent attempts across all workers.", default_text="unlimited"),
+    weight=Option(optional(integer), "A tenant's share of throughput relative to other tenants."),
+    max_waiting=Option(
+        optional(integer), "Maximum waiting deliveries of a tenant, destination or handler.", default_text="unlimited"
+    ),
+    when_full=Option(
+        optional(one_of(_WHEN_FULL, _WHEN_FULL.get)),
+        "Action when too many deliveries are waiting: ``refuse`` new ones, or accept and ``flag`` them.",
+        default_text='``"refuse"``',
+    ),
+)
+
+
+def _duration(attribute: str, description: str, read: Reader = duration_us) -> Option:
+    return Option(read, description, unit="us", attribute=attribute)
+
+
+_as_breaker_error: Final = errors_at(param="breaker")
+BREAKER_OPTIONS: Final = options_of(
+    BreakerRules,
+    enabled=Option(_as_breaker_error(boolean), "Whether circuit breakers are used."),
+    share=Option(_as_breaker_error(number), "Failure ratio that opens the breaker, above 0 and up to 1."),
+    volume=Option(_as_breaker_error(integer), "Minimum number of attempts in the window before the breaker can open."),
+    window=_duration("window_us", "Period over which failures are counted, from 5 seconds to 1 hour."),
+    open_for=_duration("open_us", "Time until the first probe. Doubles after each failed probe."),
+    open_at_most=_duration("open_most_us", "Maximum time between probes while the breaker is open."),
+    disable_after=_duration(
+        "disable_us",
+        'Disable a destination that still fails after this long, or ``"never"``.',
+        optional(duration_us, "never"),
+    ),
+    probe_every=_duration(
+        "probe_us",
+        "Time until the first probe of an automatically disabled destination. Later intervals grow to one day.",
+    ),
+)
 
 
 def parse_limits(table: Mapping[str, Any]) -> dict[Gate, Limit]:
@@ -48,7 +100,8 @@ def parse_limits(table: Mapping[str, Any]) -> dict[Gate, Limit]:
     found: dict[Gate, Limit] = {}
     for kind, named in table.items():
         if kind not in _KINDS:
-            raise InvalidInput(f"limits.{kind} is not a limit scope", param="limits", hint=_near(kind, list(_KINDS)))
+            hint = did_you_mean(kind, _KINDS, f"valid names: {', '.join(_KINDS)}")
+            raise InvalidInput(f"limits.{kind} is not a limit scope", param="limits", hint=hint)
         if not isinstance(named, Mapping):
             raise InvalidInput(f"limits.{kind} must be a table", param="limits", hint="for example [limits.all]")
         if kind == GateKind.ALL.label:
@@ -88,15 +141,15 @@ def configured(limits: Mapping[Gate, Limit] | Mapping[str, Any]) -> dict[Gate, L
 
 
 def _limit(where: str, gate: Gate, values: Mapping[str, Any]) -> Limit:
-    for name in values:
-        if name not in _LIMIT:
-            raise InvalidInput(f"{where}.{name} is not a setting", param="limits", hint=_near(name, list(_LIMIT)))
-    try:
-        limit = build(**values)
+    with errors_at(where, param="limits"):
+        limit = _read_limit(values)
         check(gate, limit)
-    except InvalidInput as exc:
-        raise InvalidInput(f"{where}: {exc.message}", param="limits", hint=exc.hint) from None
     return limit
+
+
+def _read_limit(table: Mapping[str, Any]) -> Limit:
+    values = read_table(table, LIMIT_OPTIONS, listing="valid names")
+    return Limit(**{name: value for name, value in values.items() if value is not None})
 
 
 def build(
@@ -108,49 +161,14 @@ def build(
     when_full: Any = None,
 ) -> Limit:
     """Build a limit from configuration or command-line values. Raises :class:`InvalidInput`."""
-    for name, value in (
-        ("burst", burst),
-        ("concurrency", concurrency),
-        ("weight", weight),
-        ("max_waiting", max_waiting),
-    ):
-        if value is not None and (isinstance(value, bool) or not isinstance(value, int)):
-            raise InvalidInput(f"{name} must be a whole number", param=name)
-    words = {when.label: when for when in WhenFull}
-    if when_full is not None and (not isinstance(when_full, str) or when_full not in words):
-        raise InvalidInput("when_full must be refuse or flag", param="when_full")
-    return Limit(
-        None if rate is None else Rate.parse(rate),
-        burst,
-        concurrency,
-        1 if weight is None else weight,
-        max_waiting,
-        WhenFull.REFUSE if when_full is None else words[when_full],
+    return _read_limit(
+        dict(zip(LIMIT_OPTIONS, (rate, burst, concurrency, weight, max_waiting, when_full), strict=True))
     )
 
 
 def parse_breaker(table: Mapping[str, Any]) -> BreakerRules:
     """Parse the ``breaker`` table. Raises :class:`InvalidInput`."""
-    values: dict[str, Any] = {}
-    known = [*_OTHERS, *_BREAKER]
-    for name, raw in table.items():
-        if name not in known:
-            raise InvalidInput(f"breaker.{name} is not a setting", param="breaker", hint=_near(name, known))
-        if name == "disable_after" and raw == "never":
-            values["disable_us"] = None
-        elif name in _BREAKER:
-            values[_BREAKER[name]] = duration_us(raw, f"breaker.{name}")
-        elif name == "enabled":
-            if not isinstance(raw, bool):
-                raise InvalidInput("breaker.enabled must be true or false", param="breaker")
-            values[name] = raw
-        elif (
-            isinstance(raw, bool) or not isinstance(raw, int | float) or (name == "volume" and not isinstance(raw, int))
-        ):
-            raise InvalidInput(f"breaker.{name} must be a number", param="breaker")
-        else:
-            values[name] = raw
-    return BreakerRules(**values)
+    return BreakerRules(**read_table(table, BREAKER_OPTIONS, "breaker", param="breaker", listing="valid names"))
 
 
 def told(value: Any) -> str:
@@ -181,8 +199,3 @@ def one(limit: Limit) -> str:
     if limit.max_waiting is not None:
         said.append(f"at most {limit.max_waiting:,} waiting, then {limit.when_full.label}")
     return ", ".join(said) or "none"
-
-
-def _near(name: str, known: list[str]) -> str:
-    near = difflib.get_close_matches(name, known, 1)
-    return f"did you mean {near[0]}?" if near else f"valid names: {', '.join(known)}"

@@ -1,23 +1,22 @@
-"""Parsers that validate each setting from a string or TOML value. See :mod:`redrive.config.settings`."""
+"""The types of the top-level settings. :mod:`redrive.config.settings` declares the settings themselves."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
 from ipaddress import ip_network
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
-from redrive.bridge.settings import parse_queues
-from redrive.cleanup.options import parse_policies
-from redrive.config.limits import parse_breaker, parse_limits
-from redrive.domain.recovery_rules import RecoveryRules
+from redrive._compat import lazy_names
+from redrive.config.limits import told
+from redrive.domain.options import Reader, boolean, integer, integer_in, one_of, optional, string
 from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.ledger.opening import check_url
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.queues.url import check_mechanism
-from redrive.scheduling.definition import parse_schedules
+from redrive.queues.url import check_mechanism, redacted
 from redrive.webhooks.guard import AddressPolicy
-from redrive.worker.settings import WorkerSettings
+
+__getattr__ = lazy_names(__name__, "redrive.config.settings", "READERS")
 
 MIB: Final = 1024 * 1024
 MAX_PROCESSES: Final = 256
@@ -40,42 +39,81 @@ class Expected(Exception):
     """An invalid setting. Describes the expected value but never the actual one, which may be a misplaced secret."""
 
 
-def _text(raw: Any) -> str:
-    if not isinstance(raw, str):
-        raise Expected("text")
-    return raw
+def _unchanged(value: Any) -> Any:
+    return value
 
 
-def _ledger(raw: Any, text: bool) -> str:
-    if not _text(raw).startswith(("http://", "https://")):  # HTTP URLs refer to a remote redrive API
+class ValueType(NamedTuple):
+    """How the values of a setting are read and displayed.
+
+    Attributes:
+        read: Validates and converts a TOML value.
+        metavar: Stands for the value in ``--help``. None if only a file can set the value.
+        from_text: Converts the text of an option or variable to the TOML value that it stands for.
+        display: Converts a value for ``redrive config``.
+        cli_type: ``str``, ``bool`` for a flag, or ``list[str]`` for a repeatable option.
+        unit: The unit in which a duration is stored.
+        is_table: Whether a file can set the value with a table.
+    """
+
+    read: Reader
+    metavar: str | None
+    from_text: Callable[[Any], Any] = _unchanged
+    display: Callable[[Any], Any] = _unchanged
+    cli_type: Any = str
+    unit: str | None = None
+    is_table: bool = False
+
+
+def _integer_from_text(raw: Any) -> Any:
+    return int(raw) if isinstance(raw, str) and raw.isascii() and raw.isdecimal() and len(raw) < 19 else raw
+
+
+def _boolean_from_text(raw: Any) -> Any:
+    return _WORDS.get(raw.lower(), raw) if isinstance(raw, str) else raw
+
+
+def _list_from_text(raw: Any) -> list[Any]:
+    if isinstance(raw, str):
+        return [item.strip() for item in raw.split(",") if item.strip()]
+    return [piece for item in _list(raw) for piece in _list_from_text(item)]
+
+
+def _ports_from_text(raw: Any) -> list[Any]:
+    return [_integer_from_text(item) for item in _list_from_text(raw)]
+
+
+def _handlers_from_text(raw: Any) -> list[Any]:
+    patterns = _list_from_text(raw)
+    if raw and not patterns:  # an unset shell variable must not select every handler
+        raise Expected("at least one handler name")
+    return patterns
+
+
+def _list(raw: Any) -> list[Any]:
+    if not isinstance(raw, tuple | list):
+        raise Expected("a list")
+    return list(raw)
+
+
+def _strings(raw: Any, name: str) -> tuple[str, ...]:
+    return tuple(string(item, name) for item in _list(raw))
+
+
+def _ledger(raw: Any, name: str) -> str:
+    if not string(raw, name).startswith(("http://", "https://")):  # HTTP URLs refer to a remote redrive API
         check_url(raw)
     return str(raw)
 
 
-def _app(raw: Any, text: bool) -> str:
-    module, _, attribute = _text(raw).partition(":")
+def _import_path(raw: Any, name: str) -> str:
+    module, _, attribute = string(raw, name).partition(":")
     if not all(part.isidentifier() for part in (*module.split("."), *attribute.split("."))):
         raise Expected("module:attribute, for example shop.tasks:app")
     return str(raw)
 
 
-def _integer(raw: Any, text: bool) -> int:
-    if text and isinstance(raw, str) and raw.isascii() and raw.isdecimal() and len(raw) < 19:
-        return int(raw)
-    if isinstance(raw, bool) or not isinstance(raw, int):
-        raise Expected("a whole number")
-    return raw
-
-
-def _boolean(raw: Any, text: bool) -> bool:
-    if text and isinstance(raw, str):
-        raw = _WORDS.get(raw.lower(), raw)
-    if not isinstance(raw, bool):
-        raise Expected("true or false")
-    return raw
-
-
-def _size(raw: Any, text: bool) -> int:
+def _size(raw: Any, name: str) -> int:
     if isinstance(raw, str):
         digits = raw.rstrip("BKMiIbkm ")
         unit = raw[len(digits) :].strip().upper()
@@ -87,90 +125,42 @@ def _size(raw: Any, text: bool) -> int:
     return raw
 
 
-def _processes(raw: Any, text: bool) -> int:
-    number = _integer(raw, text)
-    if not 1 <= number <= MAX_PROCESSES:
-        raise Expected(f"1 to {MAX_PROCESSES}")
-    return number
+def _seconds(raw: Any, name: str) -> float:
+    if isinstance(raw, bool) or not isinstance(raw, int | float | str):
+        raise Expected("a duration, for example 30, 2.5 or '500ms'")
+    return duration_us(raw, name) / 1e6
 
 
-def _count(attribute: str) -> Callable[[Any, bool], int]:
-    def read(raw: Any, text: bool) -> int:
-        number = _integer(raw, text)
-        counts: dict[str, Any] = {attribute: number}
-        WorkerSettings(**counts)
-        return number
-
-    return read
+def _networks(raw: Any, name: str) -> tuple[str, ...]:
+    networks = _strings(raw, name)
+    AddressPolicy.build(allowed_private=networks)
+    return networks
 
 
-def _threads(raw: Any, text: bool) -> int | None:
-    if raw == AS_SLOTS:
-        return None
+def _ports(raw: Any, name: str) -> tuple[int, ...]:
+    ports = sorted({integer(item, name) for item in _list(raw)})
+    AddressPolicy.build(allowed_ports=ports)
+    return tuple(ports)
+
+
+def _share(raw: Any, name: str) -> float:
     try:
-        return _count("threads")(raw, text)
-    except Expected:
-        raise Expected(f"a whole number, or {AS_SLOTS}") from None
-
-
-def _seconds(attribute: str) -> Callable[[Any, bool], float]:
-    def read(raw: Any, text: bool) -> float:
-        if isinstance(raw, bool) or not isinstance(raw, int | float | str):
-            raise Expected("a duration, for example 30, 2.5 or '500ms'")
-        seconds = duration_us(raw, attribute.removesuffix("_s")) / 1e6
-        WorkerSettings(**{attribute: seconds})  # type: ignore[arg-type]
-        return seconds
-
-    return read
-
-
-def _many(raw: Any, text: bool) -> list[Any]:
-    if text and isinstance(raw, str):
-        return [item.strip() for item in raw.split(",") if item.strip()]
-    if isinstance(raw, tuple | list):
-        return [piece for item in raw for piece in (_many(item, True) if text else [item])]
-    raise Expected("a list")
-
-
-def _networks(raw: Any, text: bool) -> tuple[str, ...]:
-    items = [_text(item) for item in _many(raw, text)]
-    AddressPolicy.build(allowed_private=items)
-    return tuple(items)
-
-
-def _handler_patterns(raw: Any, text: bool) -> tuple[str, ...]:
-    patterns = [_text(item) for item in _many(raw, text)]
-    if raw and not patterns:  # an unset shell variable must not select every handler
-        raise Expected("at least one handler name")
-    return WorkerSettings(handlers=patterns).handlers
-
-
-def _ports(raw: Any, text: bool) -> tuple[int, ...]:
-    items = sorted({_integer(item, text) for item in _many(raw, text)})
-    AddressPolicy.build(allowed_ports=items)
-    return tuple(items)
-
-
-def _share(raw: Any, text: bool) -> float:
-    try:
-        number = float(raw)
+        return float(raw)
     except (TypeError, ValueError):
         raise Expected("a number from 0 to 1") from None
-    WorkerSettings(retry_share=number)
-    return number
 
 
-def _place(raw: Any, text: bool) -> tuple[str, int] | None:
+def _address(raw: Any, name: str) -> tuple[str, int] | None:
     if raw is False or raw == OFF:
         return None
-    host, _, port = _text(raw).rpartition(":")
+    host, _, port = string(raw, name).rpartition(":")
     if not host or not port.isascii() or not port.isdecimal() or len(port) > 5 or int(port) > 65_535:
         raise Expected(f"an address and a port, for example 127.0.0.1:8787, or {OFF}")
     return host.strip("[]"), int(port)
 
 
-def _public_url(raw: Any, text: bool) -> str:
-    match = _PUBLIC_URL.fullmatch(_text(raw))
+def _public_url(raw: Any, name: str) -> str:
+    match = _PUBLIC_URL.fullmatch(string(raw, name))
     if match is None:
         raise Expected("a URL such as https://ops.example.com/redrive, or a path such as /redrive")
     # Browsers send the Origin header in lower case and without a default port.
@@ -178,62 +168,49 @@ def _public_url(raw: Any, text: bool) -> str:
     return origin.removesuffix(":443" if origin.startswith("https:") else ":80") + match["prefix"]
 
 
-def _proxies(raw: Any, text: bool) -> tuple[str, ...]:
+def _proxies(raw: Any, name: str) -> tuple[str, ...]:
     try:
-        return tuple(str(ip_network(_text(item))) for item in _many(raw, text))
+        return tuple(str(ip_network(item)) for item in _strings(raw, name))
     except ValueError:
         raise Expected("a list of IP addresses or networks, for example 10.0.0.5 or 10.0.0.0/24") from None
 
 
-def _log_format(raw: Any, text: bool) -> str:
-    if raw not in ("text", "json"):
-        raise Expected("text or json")
-    return str(raw)
+def table(parse: Callable[[Mapping[str, Any]], Any], summary: str | None = None) -> ValueType:
+    """Return the type of a table that ``parse`` reads. ``summary`` is the attribute to display for each named entry."""
 
-
-def _table(parse: Callable[[Mapping[str, Any]], Any]) -> Callable[[Any, bool], Any]:
-    def read(raw: Any, text: bool) -> Any:
+    def read(raw: Any, name: str) -> Any:
         if not isinstance(raw, Mapping):
             raise Expected("a table in a file, for example [limits.all]")
         return parse(raw)
 
-    return read
+    def display(value: Any) -> str | None:
+        if value is None or summary is None:
+            return None if value is None else told(value)
+        return "; ".join(f"{entry.name}: {getattr(entry, summary)}" for entry in value.values())
+
+    return ValueType(read, None, display=display, is_table=True)
 
 
-READERS: Final[Mapping[str, Callable[[Any, bool], Any]]] = {
-    "ledger": _ledger,
-    "environment": lambda raw, text: check_slug(raw, "environment"),
-    "app": _app,
-    "app_version": lambda raw, text: check_label(raw, "app_version"),
-    "mechanism": lambda raw, text: check_mechanism(raw),
-    "slots": _count("slots"),
-    "lease": _seconds("lease_s"),
-    "reap": _seconds("reap_s"),
-    "poll": _seconds("poll_s"),
-    "drain": _seconds("drain_s"),
-    "threads": _threads,
-    "solo_children": _count("solo_children"),
-    "processes": _processes,
-    "max_payload": _size,
-    "allowed_private": _networks,
-    "allowed_ports": _ports,
-    "allow_http": _boolean,
-    "retention": lambda raw, text: RetentionRules.parse(raw),
-    "retry_share": _share,
-    "limits": _table(parse_limits),
-    "breaker": _table(parse_breaker),
-    "schedules": _table(parse_schedules),
-    "recovery": _table(RecoveryRules.parse),
-    "cleanup": _table(parse_policies),
-    "queues": _table(parse_queues),
-    "tenant": lambda raw, text: check_label(raw, "tenant"),
-    "actor": lambda raw, text: check_label(raw, "actor"),
-    "check_schemas": _boolean,
-    "console": _place,
-    "public_url": _public_url,
-    "trusted_proxies": _proxies,
-    "sign_in_link": _boolean,
-    "handler": _handler_patterns,
-    "exclude_handler": _handler_patterns,
-    "log_format": _log_format,
-}
+ADDRESS: Final = ValueType(_address, "ADDRESS", display=lambda pair: ":".join(map(str, pair)) if pair else OFF)
+BOOLEAN: Final = ValueType(boolean, "", _boolean_from_text, cli_type=bool)
+COUNT: Final = ValueType(integer, "N", _integer_from_text)
+DURATION: Final = ValueType(_seconds, "TIME", unit="s")
+HANDLERS: Final = ValueType(_strings, "NAME", _handlers_from_text, cli_type=list[str])
+IMPORT_PATH: Final = ValueType(_import_path, "MODULE:ATTR")
+LABEL: Final = ValueType(check_label, "NAME")
+LEDGER_URL: Final = ValueType(_ledger, "URL")
+LOG_FORMAT: Final = ValueType(one_of(("text", "json")), "FORMAT")
+MECHANISM: Final = ValueType(lambda raw, name: check_mechanism(raw), "URL", display=redacted)
+NETWORKS: Final = ValueType(_networks, "CIDR", _list_from_text, cli_type=list[str])
+PORTS: Final = ValueType(_ports, "PORT", _ports_from_text, cli_type=list[str])
+PROCESSES: Final = COUNT._replace(read=integer_in(1, MAX_PROCESSES))
+PROXIES: Final = NETWORKS._replace(read=_proxies)
+PUBLIC_URL: Final = ValueType(_public_url, "URL")
+RETENTION: Final = ValueType(
+    lambda raw, name: RetentionRules.parse(raw), "RULES", display=lambda rules: rules and str(rules), is_table=True
+)
+SHARE: Final = ValueType(_share, "N")
+SIZE: Final = ValueType(_size, "SIZE")
+SLUG: Final = ValueType(check_slug, "NAME")
+THREADS: Final = COUNT._replace(read=optional(integer, AS_SLOTS), display=lambda count: count or AS_SLOTS)
+VERSION: Final = ValueType(check_label, "VERSION")

@@ -16,33 +16,38 @@ can reference, and those that Kubernetes sets for a Service whose name starts wi
 in the ledger URL are never displayed.
 """
 
+# ruff: noqa: RUF009 - _setting() declares a field, as dataclasses.field() does
+
 from __future__ import annotations
 
-import difflib
 import getpass
 import os
 import re
 import socket
-import tomllib
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import KW_ONLY, dataclass, field, fields, replace
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple, NoReturn
 
-from redrive.bridge.settings import QueueSettings
+import redrive.config.parsers as types
+from redrive.bridge.settings import QueueSettings, parse_queues
+from redrive.cleanup.options import parse_policies
 from redrive.cleanup.policy import RetentionPolicy
-from redrive.config.limits import told
-from redrive.config.parsers import AS_SLOTS, MIB, OFF, READERS, Expected
+from redrive.config.limits import parse_breaker, parse_limits
+from redrive.config.parsers import MIB, Expected, ValueType
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, Limit
+from redrive.domain.options import Option, errors_at
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.schedule import Schedule
-from redrive.domain.text import as_utf8
+from redrive.domain.spelling import closest_name, did_you_mean
+from redrive.domain.toml import decode_toml, parse_toml
 from redrive.domain.values import check_label
 from redrive.errors import ConfigError, InvalidInput
 from redrive.ledger.tables.retention import RetentionRules
-from redrive.queues.url import DATABASE, redacted
+from redrive.queues.url import DATABASE
+from redrive.scheduling.definition import parse_schedules
 from redrive.webhooks.guard import AddressPolicy
 from redrive.worker.settings import WorkerSettings
 
@@ -55,7 +60,6 @@ _OF_KUBERNETES: Final = re.compile(
     r"_(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT(?:_\d+_(?:TCP|UDP|SCTP)(?:_(?:PROTO|PORT|ADDR))?)?)$"
 )
 """Suffixes of the variables that Kubernetes sets per Service. For ``redrive-...`` they also start with ``REDRIVE_``."""
-_TABLES: Final = frozenset({"retention", "limits", "breaker", "schedules", "recovery", "cleanup", "queues"})
 _OTHER_NAMES: Final = {
     "allow_private": "allowed_private",
     "application": "app",
@@ -91,87 +95,165 @@ def default_actor() -> str:
         return f"uid-{os.getuid()}@localhost"
 
 
+class Setting(NamedTuple):
+    """The declaration of a top-level setting. ``worker`` is the :class:`WorkerSettings` attribute that it sets."""
+
+    name: str
+    type: ValueType
+    option: Option
+    worker: str | None
+
+    def parse(self, raw: Any, text: bool) -> Any:
+        """Validate a value from a file or, with ``text``, from an option or variable."""
+        value = self.option(self.type.from_text(raw) if text else raw, self.name)
+        return value if self.worker is None else getattr(WorkerSettings(**{self.worker: value}), self.worker)
+
+
+def _setting(
+    default: Any,
+    value_type: ValueType,
+    description: str,
+    *,
+    default_text: str | None = None,
+    worker: str | None = None,
+    secret: bool = False,
+) -> Any:
+    """Declare a field of :class:`Settings`. A callable ``default`` computes the default."""
+    displayed_default = None if callable(default) else value_type.display(default)
+    option = Option(value_type.read, description, displayed_default, default_text, value_type.unit)
+    arguments: dict[str, Any] = {"default_factory" if callable(default) else "default": default}
+    metadata = {"type": value_type, "option": option, "worker": worker}
+    return field(**arguments, repr=not secret, hash=not value_type.is_table, metadata=metadata)
+
+
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """Validated configuration.
+    """Validated configuration. Each field declares one setting, and ``origins`` has the source of each that was set.
 
-    Attributes:
-        ledger: URL of the SQLite or PostgreSQL database, or of a redrive API server.
-        environment: Environment name, which must match the one stored in the ledger.
-        app: Import path of the :class:`~redrive.app.Redrive` application, as ``module:attribute``.
-        app_version: Version label of the application.
-        slots: Concurrent attempts per worker process. If unset, 100, or 16 when a handler is synchronous.
-        lease: Seconds until a lease expires unless its worker extends it.
-        reap: Seconds between checks for expired leases and deliveries.
-        poll: Maximum seconds between checks for due deliveries.
-        drain: Seconds to wait for running attempts on shutdown.
-        threads: Threads for synchronous handlers. The value ``slots`` means one per slot.
-        solo_children: Maximum number of isolated processes. If unset, 8, or ``slots`` if that is lower.
-        processes: Number of worker processes.
-        max_payload: Maximum payload size, in bytes.
-        allowed_private: Private networks (CIDRs) that SSRF protection allows.
-        allowed_ports: Ports that webhook URLs may use.
-        allow_http: Allow plain HTTP for destinations that opt in.
-        retention: How long to keep finished deliveries: a table, or text such as ``delivered=90d, no_op=7d``.
-        retry_share: Share of worker capacity for retries when they compete with first attempts, from 0 to 1.
-        limits: Table of rate, concurrency and queue depth limits.
-        breaker: Table of circuit breaker settings.
-        schedules: Table of recurring jobs.
-        recovery: Table of replay limits and approval rules.
-        cleanup: Table of cleanup policies for your own database tables.
-        queues: Table of queues on RabbitMQ, SQS, Redis streams or BullMQ.
-        tenant: Tenant of new work and destinations. If set, it also confines commands' IDs, names and filters.
-        actor: Default name that commands record in the audit log.
-        check_schemas: Reject events that fail their JSON Schema when they are published.
-        console: Host and port on which ``redrive up`` serves the console. The value ``off`` disables it.
-        public_url: URL at which a reverse proxy serves ``redrive up``, such as ``https://ops.example.com/redrive``,
-            or only its path prefix.
-        trusted_proxies: Addresses or networks (CIDRs) of the proxies whose ``X-Forwarded-For`` and
-            ``X-Forwarded-Proto`` headers ``redrive up`` accepts. If unset, ``FORWARDED_ALLOW_IPS`` or else 127.0.0.1.
-        sign_in_link: Print an admin sign-in link when ``redrive up`` starts. Turn this off if the output is logged.
-        log_format: Format of worker logs: ``text`` or ``json``.
-        mechanism: How idle workers learn of due deliveries: ``database``, or the URL of a Redis, RabbitMQ or SQS queue.
-        handler: Names or patterns, such as ``reports.*``, of the only handlers that a worker runs. If empty, all run.
-        exclude_handler: Names or patterns of handlers that a worker does not run.
-        origins: The source of each explicitly set value.
+    The parser, environment variable, command-line option and reference entry of a setting all come from its field.
     """
 
-    ledger: str = field(default="sqlite:///redrive.db", repr=False)  # a URL may hold a password
-    environment: str = "development"
-    app: str | None = None
-    app_version: str | None = None
-    slots: int = 100
-    lease: float = 30.0
-    reap: float = 1.0
-    poll: float = 5.0
-    drain: float = 20.0
-    threads: int | None = None
-    solo_children: int | None = None
-    processes: int = 1
-    max_payload: int = MIB
-    allowed_private: tuple[str, ...] = ()
-    allowed_ports: tuple[int, ...] = (443,)
-    allow_http: bool = False
-    retention: RetentionRules | None = None
-    retry_share: float = 0.25
-    limits: Mapping[Gate, Limit] | None = field(default=None, hash=False)
-    breaker: BreakerRules = field(default_factory=BreakerRules)
-    schedules: Mapping[str, Schedule] | None = field(default=None, hash=False)
-    recovery: RecoveryRules = field(default_factory=RecoveryRules)
-    cleanup: Mapping[str, RetentionPolicy] | None = field(default=None, hash=False)
-    queues: Mapping[str, QueueSettings] | None = field(default=None, hash=False)
-    tenant: str = "default"
-    actor: str = field(default_factory=default_actor)
-    check_schemas: bool = False
-    console: tuple[str, int] | None = ("127.0.0.1", 8787)
-    log_format: str = "text"
-    mechanism: str = field(default=DATABASE, repr=False, kw_only=True)
-    public_url: str | None = field(default=None, kw_only=True)
-    trusted_proxies: tuple[str, ...] | None = field(default=None, kw_only=True)
-    sign_in_link: bool = field(default=True, kw_only=True)
-    handler: tuple[str, ...] = field(default=(), kw_only=True)
-    exclude_handler: tuple[str, ...] = field(default=(), kw_only=True)
+    ledger: str = _setting(
+        "sqlite:///redrive.db",
+        types.LEDGER_URL,
+        "Ledger database or API server: ``sqlite:///PATH``, ``postgresql://user@host/db`` or ``https://host``.",
+        secret=True,
+    )
+    environment: str = _setting("development", types.SLUG, "Environment that the ledger must belong to.")
+    app: str | None = _setting(
+        None, types.IMPORT_PATH, "Import path of your ``Redrive`` object, such as ``shop.tasks:app``."
+    )
+    app_version: str | None = _setting(
+        None, types.VERSION, "Version of your application, shown in the worker list.", worker="app_version"
+    )
+    slots: int = _setting(
+        100,
+        types.COUNT,
+        "Maximum concurrent attempts per worker process.",
+        default_text="100, or 16 with synchronous handlers",
+        worker="slots",
+    )
+    lease: float = _setting(
+        30.0, types.DURATION, "Time without a heartbeat before an attempt is considered lost.", worker="lease_s"
+    )
+    reap: float = _setting(
+        1.0, types.DURATION, "Interval between checks for expired leases and deliveries.", worker="reap_s"
+    )
+    poll: float = _setting(5.0, types.DURATION, "Maximum interval between checks for due deliveries.", worker="poll_s")
+    drain: float = _setting(
+        20.0, types.DURATION, "Time that running attempts get to finish at shutdown.", worker="drain_s"
+    )
+    threads: int | None = _setting(
+        None, types.THREADS, "Threads for synchronous handlers, or ``slots`` for one per slot.", worker="threads"
+    )
+    solo_children: int | None = _setting(
+        None,
+        types.COUNT,
+        "Maximum isolated processes for jobs suspected of crashing a worker. 0 disables isolation.",
+        default_text="8, or one per slot if fewer",
+        worker="solo_children",
+    )
+    processes: int = _setting(1, types.PROCESSES, "Number of worker processes.")
+    max_payload: int = _setting(MIB, types.SIZE, "Maximum payload size.", default_text='``"1MiB"``')
+    allowed_private: tuple[str, ...] = _setting((), types.NETWORKS, "Private networks to exempt from SSRF protection.")
+    allowed_ports: tuple[int, ...] = _setting((443,), types.PORTS, "Ports that webhooks may connect to.")
+    allow_http: bool = _setting(False, types.BOOLEAN, "Let destinations opt in to plain HTTP.")
+    retention: RetentionRules | None = _setting(
+        None,
+        types.RETENTION,
+        "How long to keep finished deliveries, such as ``delivered=90d,no_op=7d``.",
+        default_text="forever",
+    )
+    retry_share: float = _setting(
+        0.25,
+        types.SHARE,
+        "Maximum fraction of started attempts that may be retries while first attempts are waiting.",
+        worker="retry_share",
+    )
+    limits: Mapping[Gate, Limit] | None = _setting(
+        None, types.table(parse_limits), "Rate, concurrency and queue depth limits."
+    )
+    breaker: BreakerRules = _setting(
+        BreakerRules, types.table(parse_breaker), "Circuit breaker settings.", worker="breaker"
+    )
+    schedules: Mapping[str, Schedule] | None = _setting(None, types.table(parse_schedules, "timing"), "Recurring jobs.")
+    recovery: RecoveryRules = _setting(
+        RecoveryRules, types.table(RecoveryRules.parse), "Replay limits and approval rules."
+    )
+    cleanup: Mapping[str, RetentionPolicy] | None = _setting(
+        None, types.table(parse_policies, "table"), "Cleanup policies for your own database tables."
+    )
+    queues: Mapping[str, QueueSettings] | None = _setting(
+        None, types.table(parse_queues, "kind"), "Queues on RabbitMQ, SQS, Redis streams or BullMQ."
+    )
+    tenant: str = _setting(
+        "default",
+        types.LABEL,
+        "Tenant of new work and destinations. If set, commands find only this tenant's IDs and names.",
+        default_text="the tenant named default, or the owner of an ID",
+    )
+    actor: str = _setting(default_actor, types.LABEL, "Name to record in the audit log.", default_text="user@host")
+    check_schemas: bool = _setting(False, types.BOOLEAN, "Validate payloads against their JSON Schema when publishing.")
+    console: tuple[str, int] | None = _setting(
+        ("127.0.0.1", 8787),
+        types.ADDRESS,
+        "``HOST:PORT`` at which ``redrive up`` serves the console and API, or ``off``.",
+    )
+    log_format: str = _setting("text", types.LOG_FORMAT, "Format of worker logs: ``text`` or ``json``.")
     origins: Mapping[str, str] = field(default_factory=dict, compare=False)
+    _: KW_ONLY
+    mechanism: str = _setting(
+        DATABASE,
+        types.MECHANISM,
+        "URL of the Redis, RabbitMQ or SQS queue that wakes workers, or ``database``, which needs no broker.",
+        secret=True,
+    )
+    public_url: str | None = _setting(
+        None,
+        types.PUBLIC_URL,
+        "URL or path prefix at which a reverse proxy serves the console and API, such as ``/redrive``.",
+    )
+    trusted_proxies: tuple[str, ...] | None = _setting(
+        None,
+        types.PROXIES,
+        "Proxy addresses or networks whose ``X-Forwarded-For`` and ``X-Forwarded-Proto`` headers are accepted.",
+        default_text="``FORWARDED_ALLOW_IPS``, or else 127.0.0.1",
+    )
+    sign_in_link: bool = _setting(
+        True,
+        types.BOOLEAN,
+        "Print an admin sign-in link when ``redrive up`` starts. Turn this off if output is logged.",
+    )
+    handler: tuple[str, ...] = _setting(
+        (),
+        types.HANDLERS,
+        "Run only these handlers: names, or patterns such as ``reports.*``.",
+        default_text="all",
+        worker="handlers",
+    )
+    exclude_handler: tuple[str, ...] = _setting(
+        (), types.HANDLERS, "Do not run these handlers: names or patterns.", worker="exclude_handlers"
+    )
 
     def origin(self, name: str) -> str:
         """Return the source of a setting's value: an option, a variable, a file and table, or ``default``."""
@@ -183,21 +265,8 @@ class Settings:
 
     def items(self) -> Iterator[tuple[str, Any, str]]:
         """Yield (name, display value, origin) for each setting, in documentation order."""
-        for name in NAMES:
-            value = getattr(self, name)
-            if name == "schedules" and value is not None:
-                value = "; ".join(f"{one.name}: {one.timing}" for one in value.values())
-            elif name == "cleanup" and value is not None:
-                value = "; ".join(f"{one.name}: {one.table}" for one in value.values())
-            elif name == "queues" and value is not None:
-                value = "; ".join(f"{one.name}: {one.kind}" for one in value.values())
-            elif name in _TABLES and value is not None:
-                value = told(value)
-            if name == "mechanism":
-                value = redacted(value)
-            if name == "console":
-                value = OFF if value is None else ":".join(map(str, value))
-            yield name, AS_SLOTS if name == "threads" and value is None else value, self.origin(name)
+        for name, setting in DECLARED.items():
+            yield name, setting.type.display(getattr(self, name)), self.origin(name)
 
     def with_value(self, name: str, value: Any, origin: str) -> Settings:
         """Return a copy with one setting changed."""
@@ -232,23 +301,11 @@ class Settings:
         )
 
 
-NAMES: Final = tuple(f.name for f in fields(Settings) if f.name != "origins")
-"""The names of all settings."""
-
-_WORKER: Final = {
-    "slots": "slots",
-    "lease": "lease_s",
-    "reap": "reap_s",
-    "poll": "poll_s",
-    "drain": "drain_s",
-    "threads": "threads",
-    "solo_children": "solo_children",
-    "handler": "handlers",
-    "exclude_handler": "exclude_handlers",
-    "retry_share": "retry_share",
-    "breaker": "breaker",
-    "app_version": "app_version",
-}
+DECLARED: Final = {item.name: Setting(item.name, **item.metadata) for item in fields(Settings) if item.metadata}
+"""The declaration of each setting, by name."""
+NAMES: Final = tuple(DECLARED)
+READERS: Final = {name: setting.parse for name, setting in DECLARED.items()}
+_WORKER: Final = {name: setting.worker for name, setting in DECLARED.items() if setting.worker}
 
 
 class _Layer(NamedTuple):
@@ -354,12 +411,8 @@ def _files(here: Path, chosen: str | None, profile: str | None) -> list[_Layer]:
         layers.append(_file_layer(shown, table, {k: v for k, v in data.items() if k != "profile"}))
     if profile is not None and not found:
         have = f"available profiles: {', '.join(sorted(known))}" if known else "no profiles are defined"
-        near = difflib.get_close_matches(profile, sorted(known), 1)
-        raise ConfigError(
-            f"no profile {profile!r}; {have}",
-            param="profile",
-            hint=f"did you mean {near[0]}?" if near else f"add a table [profile.{profile}] to {FILE}",
-        )
+        hint = did_you_mean(profile, known, f"add a table [profile.{profile}] to {FILE}")
+        raise ConfigError(f"no profile {profile!r}; {have}", param="profile", hint=hint)
     return layers
 
 
@@ -368,18 +421,15 @@ def _file_layer(shown: str, table: str, values: Mapping[str, Any]) -> _Layer:
     for name, value in values.items():
         if name not in NAMES:
             _unknown(f"{where}: {name!r}", name, str)
-        if isinstance(value, dict) and name not in _TABLES:
+        if isinstance(value, dict) and not DECLARED[name].type.is_table:
             raise ConfigError(f"{where}: {name} must be a value, not a table", param=name)
     return _Layer(values, lambda name: where, False)
 
 
 def _toml(path: Path, shown: str) -> dict[str, Any]:
     try:
-        return tomllib.loads(as_utf8(path.read_bytes()).decode())
-    except tomllib.TOMLDecodeError as exc:
-        raise ConfigError(f"{shown} is not valid TOML: {exc}", param="config") from None
-    except UnicodeDecodeError:
-        raise ConfigError(f"{shown} is not UTF-8", param="config", hint="save it again as UTF-8") from None
+        with errors_at(param="config", kind=ConfigError):
+            return parse_toml(decode_toml(path.read_bytes(), shown), shown)
     except FileNotFoundError:
         if path.is_symlink():
             raise ConfigError(f"{shown} is a link to a file that does not exist", param="config") from None
@@ -390,9 +440,8 @@ def _toml(path: Path, shown: str) -> dict[str, Any]:
 
 def _unknown(what: str, name: str, spell: Callable[[str], str]) -> NoReturn:
     plain = name.lower().replace("-", "_")
-    near = [plain] if plain in NAMES else difflib.get_close_matches(plain, [*NAMES, *_OTHER_NAMES], 1, 0.6)
-    if near:
-        meant = _OTHER_NAMES.get(near[0], near[0])
+    if similar := closest_name(plain, [*NAMES, *_OTHER_NAMES]):
+        meant = _OTHER_NAMES.get(similar, similar)
         raise ConfigError(f"{what} is not a setting", param=plain, hint=f"did you mean {spell(meant)}?")
     known = ", ".join(NAMES)
     hint = f"the settings are: {known}"
@@ -405,10 +454,8 @@ def _unknown(what: str, name: str, spell: Callable[[str], str]) -> NoReturn:
 
 
 def _read(name: str, raw: Any, layer: _Layer) -> Any:
-    where = layer.where(name)
-    try:
-        return READERS[name](raw, layer.text)
-    except Expected as exc:
-        raise ConfigError(f"{where}: {name} must be {exc}", param=name) from None
-    except InvalidInput as exc:
-        raise ConfigError(f"{where}: {exc.message}", param=name, hint=exc.hint) from None
+    with errors_at(layer.where(name), param=name, kind=ConfigError):
+        try:
+            return READERS[name](raw, layer.text)
+        except Expected as exc:
+            raise InvalidInput(f"{name} must be {exc}") from None

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field, fields
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from typing import Any, Final, Self
 from warnings import warn
 
 from redrive.domain.actor import Role
 from redrive.domain.gates import Rate
+from redrive.domain.options import errors_at, integer_in, option, optional, options_of, read_table
 from redrive.domain.units import HOUR, MINUTE, UnitWarning, looks_like_seconds
 from redrive.domain.values import duration_us
 from redrive.errors import ConfigError, InvalidInput
@@ -32,26 +33,49 @@ class Ceiling:
         return Ceiling(min(self.deliveries, other.deliveries), slower)
 
 
+def _ceiling(raw: object, name: str) -> Ceiling:
+    if not isinstance(raw, Mapping) or set(raw) != {"deliveries", "rate"}:
+        raise InvalidInput(f'{name} must be a table, for example {{ deliveries = 5000, rate = "10/s" }}')
+    return Ceiling(integer_in(0)(raw["deliveries"], f"{name}.deliveries"), Rate.parse(raw["rate"]))
+
+
+def _causes(raw: object, name: str) -> frozenset[str]:
+    if not isinstance(raw, Iterable):
+        raise InvalidInput(f'{name} must be a list of dead-letter causes, for example ["permanent"]')
+    return frozenset([raw] if isinstance(raw, str) else map(str, raw))
+
+
+_threshold: Final = optional(integer_in(0), "never")
+
+
 @dataclass(frozen=True, slots=True)
 class RecoveryRules:
     """Limits and approval rules for replaying dead letters.
 
-    Attributes:
-        approve_over: Plans with more deliveries need a second person's approval. None turns approval off.
-        proof_for: Dead-letter causes, such as ``permanent``, that can be replayed only if the ledger shows a change
-            since the failure. For other causes, a stated reason is enough.
-        good_for: Microseconds until a plan expires. Defaults to 2 hours.
-        operator: Maximum size and rate for operators. Defaults to 5,000 deliveries at 10/s.
-        approver: Maximum size and rate for approvers. Defaults to 100,000 deliveries at 100/s.
-        approve_discard_over: Discards of more dead letters need a second person's approval. Defaults to None (never).
+    Durations are in microseconds, and None stands for ``"never"``.
     """
 
-    approve_over: int | None = 1000
-    proof_for: frozenset[str] = frozenset()
-    good_for: int = 2 * HOUR
-    operator: Ceiling = field(default=Ceiling(5000, Rate(10, 1_000_000)))
-    approver: Ceiling = field(default=Ceiling(100_000, Rate(100, 1_000_000)))
-    approve_discard_over: int | None = None
+    approve_over: int | None = option(
+        1000,
+        _threshold,
+        'A plan with more deliveries needs a second person\'s approval. ``"never"`` turns approval off.',
+    )
+    proof_for: frozenset[str] = option(
+        frozenset(),
+        _causes,
+        'Dead-letter causes, such as ``"permanent"``, that can be replayed only if the ledger shows a change since the '
+        "failure. For other causes, a stated reason is enough.",
+    )
+    good_for: int = option(2 * HOUR, duration_us, "Time until a plan expires.", unit="us")
+    operator: Ceiling = option(  # noqa: RUF009 - declares a field
+        Ceiling(5000, Rate(10, 1_000_000)), _ceiling, "Maximum size and rate of a replay for the operator role."
+    )
+    approver: Ceiling = option(  # noqa: RUF009 - declares a field
+        Ceiling(100_000, Rate(100, 1_000_000)), _ceiling, "Maximum size and rate of a replay for the approver role."
+    )
+    approve_discard_over: int | None = option(
+        None, _threshold, "Discards of more dead letters need a second person's approval.", default_text='``"never"``'
+    )
 
     def __post_init__(self) -> None:
         if looks_like_seconds(self.good_for):
@@ -70,19 +94,9 @@ class RecoveryRules:
             raise ConfigError(
                 "recovery must be a table, for example [recovery] with approve_over = 500", param="recovery"
             )
-        known = [each.name for each in fields(cls)]
-        given: dict[str, Any] = {}
-        for name, value in raw.items():
-            if name not in known:
-                raise ConfigError(
-                    f"recovery has no setting {name!r}; valid settings: {', '.join(known)}", param="recovery"
-                )
-            try:
-                given[name] = _READERS[name](value)
-            except (InvalidInput, TypeError, ValueError, KeyError) as exc:
-                problem = exc.message if isinstance(exc, InvalidInput) else f"{name} must be {_WANTED[name]}"
-                raise ConfigError(f"recovery: {problem}", param="recovery") from None
-        return cls(**given)
+        with errors_at("recovery", param="recovery", kind=ConfigError):
+            values = read_table(raw, options_of(cls))
+        return cls(**values)
 
     def __str__(self) -> str:
         alone = "any number" if self.approve_over is None else f"{self.approve_over:,}"
@@ -117,37 +131,3 @@ class RecoveryRules:
 
 def _lowest(*thresholds: int | None) -> int | None:
     return min((threshold for threshold in thresholds if threshold is not None), default=None)
-
-
-def _threshold(value: Any) -> int | None:
-    return None if value == "never" else _whole(value)
-
-
-def _whole(value: Any) -> int:
-    if isinstance(value, bool) or not isinstance(value, int) or value < 0:
-        raise ValueError
-    return value
-
-
-def _ceiling(value: Any) -> Ceiling:
-    if set(value) != {"deliveries", "rate"}:
-        raise ValueError
-    return Ceiling(_whole(value["deliveries"]), Rate.parse(value["rate"]))
-
-
-_READERS: Final[Mapping[str, Any]] = {
-    "approve_over": _threshold,
-    "approve_discard_over": _threshold,
-    "proof_for": lambda value: frozenset([value] if isinstance(value, str) else map(str, value)),
-    "good_for": lambda value: duration_us(value, "good_for"),
-    "operator": _ceiling,
-    "approver": _ceiling,
-}
-_WANTED: Final = {
-    "approve_over": 'a number of deliveries, or "never"',
-    "approve_discard_over": 'a number of dead letters, or "never"',
-    "proof_for": 'a list of dead-letter causes, for example ["permanent"]',
-    "good_for": 'a duration, for example "2h"',
-    "operator": 'a table, for example { deliveries = 5000, rate = "10/s" }',
-    "approver": 'a table, for example { deliveries = 5000, rate = "10/s" }',
-}

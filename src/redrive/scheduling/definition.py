@@ -11,12 +11,11 @@
 
 from __future__ import annotations
 
-import difflib
 import logging
 from collections.abc import Mapping
-from datetime import timedelta
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
+from redrive.domain.options import Option, errors_at, one_of, optional, read_table, string
 from redrive.domain.payload import canonical_json
 from redrive.domain.schedule import CatchUp, Overlap, Schedule
 from redrive.domain.timing import Cron, Every
@@ -25,11 +24,36 @@ from redrive.errors import InvalidInput
 from redrive.ledger.tables.schedule_timing import time_zone
 
 _log = logging.getLogger("redrive.worker")
-Word = TypeVar("Word", CatchUp, Overlap)
-Duration = float | timedelta | str
-OPTIONS: Final = (
-    "cron", "every", "timezone", "handler", "payload", "tenant", "catch_up", "window", "overlap", "jitter",
-)  # fmt: skip
+
+
+def _payload(raw: object, name: str) -> dict[str, Any]:
+    if raw is not None and (not isinstance(raw, Mapping) or "due" in raw):
+        raise InvalidInput("payload must be an object without the reserved key 'due'", param=name)
+    payload = dict(raw or {})
+    canonical_json(payload)
+    return payload
+
+
+OPTIONS: Final = {
+    "cron": Option(optional(string), "A [cron expression](schedules.md#cron-syntax)."),
+    "every": Option(optional(duration_us), 'A fixed interval, such as ``"15m"``.'),
+    "timezone": Option(string, 'Time zone for ``cron``, such as ``"Europe/Berlin"``.', "UTC"),
+    "handler": Option(optional(check_slug), "Handler that runs the job.", default_text="the schedule's name"),
+    "payload": Option(_payload, "The job's payload. redrive adds the key ``due``.", {}),
+    "tenant": Option(check_label, "Tenant that owns the job.", "default"),
+    "catch_up": Option(
+        one_of(list(CatchUp), CatchUp),
+        'Policy for [missed runs](schedules.md#missed-runs): ``"latest"``, ``"all"`` or ``"skip"``.',
+        CatchUp.LATEST,
+    ),
+    "window": Option(duration_us, "Maximum age of a missed run that can still start.", "1d"),
+    "overlap": Option(
+        one_of(list(Overlap), Overlap),
+        'Policy for [overlapping runs](schedules.md#overlapping-runs): ``"buffer_one"``, ``"skip"`` or ``"allow"``.',
+        Overlap.BUFFER_ONE,
+    ),
+    "jitter": Option(duration_us, "Maximum delay added to each run.", 0),
+}
 
 
 def parse_schedules(table: Mapping[str, Schedule] | Mapping[str, Any]) -> dict[str, Schedule]:
@@ -42,33 +66,19 @@ def parse_schedules(table: Mapping[str, Schedule] | Mapping[str, Any]) -> dict[s
         where = f"schedules.{name}"
         if not isinstance(values, Mapping):
             raise InvalidInput(f"{where} must be a table", param="schedules", hint='for example cron = "0 2 * * *"')
-        for option in values:
-            if option not in OPTIONS:
-                near = difflib.get_close_matches(option, OPTIONS, 1)
-                hint = f"did you mean {near[0]}?" if near else f"valid options: {', '.join(OPTIONS)}"
-                raise InvalidInput(f"unknown option {where}.{option}", param="schedules", hint=hint)
-        try:
-            found[name] = build(name, **values)
-        except InvalidInput as exc:
-            raise InvalidInput(f"{where}: {exc.message}", param="schedules", hint=exc.hint) from None
+        with errors_at(where, param="schedules"):
+            found[name] = _read_schedule(name, values)
     return found
 
 
-def build(
-    name: str,
-    *,
-    cron: str | None = None,
-    every: Duration | None = None,
-    timezone: str = "UTC",
-    handler: str | None = None,
-    payload: Mapping[str, Any] | None = None,
-    tenant: str = "default",
-    catch_up: str = CatchUp.LATEST,
-    window: Duration = "1d",
-    overlap: str = Overlap.BUFFER_ONE,
-    jitter: Duration = 0,
-) -> Schedule:
-    """Validate options and build a schedule. Raises :class:`InvalidInput`, also if ``cron`` matches no date."""
+def build(name: str, **options: Any) -> Schedule:
+    """Build a schedule from :data:`OPTIONS`. Raises :class:`InvalidInput`, also if ``cron`` matches no date."""
+    return _read_schedule(name, options)
+
+
+def _read_schedule(name: str, table: Mapping[str, Any]) -> Schedule:
+    values = read_table({**{key: option.default for key, option in OPTIONS.items()}, **table}, OPTIONS)
+    cron, every, timezone = values["cron"], values["every"], values["timezone"]
     if (cron is None) == (every is None):
         raise InvalidInput(
             "a schedule requires either cron or every, but not both", param="cron", hint='for example cron="0 2 * * *"'
@@ -77,38 +87,13 @@ def build(
         raise InvalidInput(
             "timezone cannot be combined with every", param="timezone", hint="use cron to run at a local time"
         )
-    if payload is not None and (not isinstance(payload, Mapping) or "due" in payload):
-        raise InvalidInput("payload must be an object without the reserved key 'due'", param="payload")
-    timing = (
-        Cron(_text(cron, "cron"), time_zone(_text(timezone, "timezone")))
-        if every is None
-        else Every(duration_us(every, "every"))
-    )
+    timing = Cron(cron, time_zone(timezone)) if every is None else Every(every)
     if isinstance(timing, Cron):
         for warning in timing.warnings():
             _log.warning('schedule %s: %s; for a fixed interval use every, as in every="90m"', name, warning)
-    canonical_json(dict(payload or {}))
     return Schedule(
         check_slug(name, "name"),
         timing,
-        check_slug(name if handler is None else handler, "handler"),
-        dict(payload or {}),
-        check_label(tenant, "tenant"),
-        _word(CatchUp, catch_up, "catch_up"),
-        duration_us(window, "window"),
-        _word(Overlap, overlap, "overlap"),
-        duration_us(jitter, "jitter"),
+        values["handler"] or name,
+        *(values[key] for key in ("payload", "tenant", "catch_up", "window", "overlap", "jitter")),
     )
-
-
-def _text(value: object, param: str) -> str:
-    if not isinstance(value, str):
-        raise InvalidInput(f"{param} must be a string, not {type(value).__name__}", param=param)
-    return value
-
-
-def _word(words: type[Word], value: str, param: str) -> Word:
-    try:
-        return words(value)
-    except ValueError:
-        raise InvalidInput(f"{param} must be one of: {', '.join(words)}", param=param) from None

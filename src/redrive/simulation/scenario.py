@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import math
 import re
-import tomllib
 from collections.abc import Mapping
 from dataclasses import dataclass, fields, replace
 from importlib.resources import files
@@ -17,8 +16,9 @@ from typing import Any, Final
 
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import MAX_CONCURRENCY, MAX_TOKENS, Limit, Rate
+from redrive.domain.options import errors_at
 from redrive.domain.policy import JOBS, MAX_ATTEMPTS, WEBHOOKS, Jitter, OnUnknown, Policy
-from redrive.domain.text import as_utf8
+from redrive.domain.toml import decode_toml, parse_toml
 from redrive.domain.units import DAY, HOUR, SECOND
 from redrive.errors import InvalidInput
 from redrive.simulation.toml_table import Table
@@ -155,24 +155,16 @@ def load(name_or_path: str) -> Scenario:
         raise InvalidInput(
             f"{name_or_path} is larger than {MAX_BYTES // 1024} KiB", param="scenario", hint="merge or remove entries"
         )
-    try:
-        text = as_utf8(data).decode()
-    except UnicodeDecodeError:
-        raise InvalidInput(f"{name_or_path} is not UTF-8", param="scenario", hint="save it again as UTF-8") from None
+    with errors_at(param="scenario"):
+        text = decode_toml(data, name_or_path)
     return parse(text, name_or_path)
 
 
 def parse(text: str, name: str = "scenario") -> Scenario:
     """Parse a scenario. Raises :class:`InvalidInput` with the invalid key as ``param`` and the fix as ``hint``."""
-    try:
-        values = tomllib.loads(text)
-    except (ValueError, RecursionError) as exc:
-        raise InvalidInput(
-            f"{name} is not valid TOML: {exc}",
-            param="scenario",
-            hint='check that line for stray or invisible characters, and for missing quotes, as in over = "5m"',
-        ) from None
-    try:
+    with errors_at(param="scenario"):
+        values = parse_toml(text, name, example='over = "5m"')
+    with errors_at(name):
         root = Table(values, "", [key for key in _keys(Scenario) if key not in ("name", "source")])
         workers = _workers(root.table("workers", _keys(Workers)))
         return Scenario(
@@ -190,8 +182,6 @@ def parse(text: str, name: str = "scenario") -> Scenario:
             policies=_policies(root),
             source=text,
         )
-    except InvalidInput as exc:
-        raise InvalidInput(f"{name}: {exc.message}", param=exc.param, hint=exc.hint) from None
 
 
 def _keys(model: Any) -> list[str]:

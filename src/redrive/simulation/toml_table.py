@@ -1,12 +1,13 @@
-"""Typed access to a TOML table, with errors that name the key and the fix."""
+"""Typed access to a scenario's tables, with errors that name the key and the fix."""
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Callable, Sequence
 from typing import Any, NoReturn, TypeVar
 
 from redrive.domain.gates import Rate
+from redrive.domain.options import Reader, boolean, integer_in, one_of
+from redrive.domain.spelling import did_you_mean
 from redrive.domain.units import TEN_YEARS
 from redrive.domain.values import duration_us
 from redrive.errors import InvalidInput
@@ -26,8 +27,7 @@ class Table:
         self._path = path
         for key in values:
             if keys is not None and key not in keys:
-                near = difflib.get_close_matches(key[:80].lower(), keys, 1)
-                self.fail(key, "is not a valid key", f"did you mean {near[0]}?" if near else f"use {', '.join(keys)}")
+                self.fail(key, "is not a valid key", did_you_mean(key[:80].lower(), keys, f"use {', '.join(keys)}"))
 
     def __contains__(self, key: str) -> bool:
         return key in self.values
@@ -38,6 +38,12 @@ class Table:
     def fail(self, key: str, problem: str, fix: str) -> NoReturn:
         """Raise the error for an invalid key or value."""
         raise InvalidInput(f"{self._name(key)} {problem}", param=self._name(key), hint=fix) from None
+
+    def _read(self, key: str, default: Any, reader: Reader, fix: str) -> Any:
+        try:
+            return reader(self.values[key], self._name(key)) if key in self else default
+        except InvalidInput as exc:
+            raise InvalidInput(exc.message, param=self._name(key), hint=fix) from None
 
     def require(self, key: str, example: str) -> None:
         """Check that a key is present."""
@@ -71,12 +77,10 @@ class Table:
 
     def integer(self, key: str, default: T, least: int, most: int) -> int | T:
         """Return a whole number within inclusive bounds."""
-        if key not in self:
-            return default
-        value = self.values[key]
-        if type(value) is not int or not least <= value <= most:
-            fix = f"for example {key} = {default or 10}" + (", without quotes" if isinstance(value, str) else "")
-            self.fail(key, f"must be a whole number from {least:,} to {most:,}", fix)
+        quotes = ", without quotes" if isinstance(self.values.get(key), str) else ""
+        value: int | T = self._read(
+            key, default, integer_in(least, most), f"for example {key} = {default or 10}{quotes}"
+        )
         return value
 
     def share(self, key: str, default: float = 0.0) -> float:
@@ -91,10 +95,7 @@ class Table:
         if key not in self:
             return default
         fix = f'for example {key} = "30s"; the units are ms, s, m, h and d'
-        try:
-            value = duration_us(self.values[key], key)
-        except InvalidInput as exc:
-            self.fail(key, exc.message.removeprefix(f"{key} "), fix)
+        value: int = self._read(key, None, duration_us, fix)
         if not least <= value <= most:
             self.fail(key, f"must be at least {span(least)}" if value < least else f"must be at most {span(most)}", fix)
         return value
@@ -108,17 +109,11 @@ class Table:
 
     def choice(self, key: str, default: str, choices: Sequence[str]) -> str:
         """Return one of ``choices``."""
-        value = self.values.get(key, default)
-        if value not in choices:
-            self.fail(key, f"must be one of {', '.join(choices)}", f'for example {key} = "{default}"')
-        return str(value)
+        return str(self._read(key, default, one_of(choices), f'for example {key} = "{default}"'))
 
     def boolean(self, key: str, *, default: bool) -> bool:
         """Return true or false."""
-        value = self.values.get(key, default)
-        if not isinstance(value, bool):
-            self.fail(key, "must be true or false", f"write {key} = false, without quotes")
-        return value
+        return bool(self._read(key, default, boolean, f"write {key} = false, without quotes"))
 
     def text(self, key: str, most: int) -> str:
         """Return a string of up to ``most`` characters on one line, which is empty if absent."""

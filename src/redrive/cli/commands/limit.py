@@ -10,7 +10,9 @@ from redrive.cli.command import Reason, WhyNot, command
 from redrive.cli.gates import GATE, at_gate, gate_json, gate_of, gate_text, gates_json
 from redrive.cli.output import Cell, utc
 from redrive.cli.session import Session
-from redrive.domain.gates import Rate, WhenFull
+from redrive.config.limits import LIMIT_OPTIONS
+from redrive.config.settings import flag_of
+from redrive.domain.gates import Rate
 from redrive.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -19,41 +21,19 @@ if TYPE_CHECKING:
 group = typer.Typer(help="Manage rate, concurrency and queue depth limits.", no_args_is_help=True)
 
 
+def _limit_option(name: str, metavar: str | None = "N") -> Any:
+    return typer.Option(flag_of(name), help=LIMIT_OPTIONS[name].help(), metavar=metavar)
+
+
 def set_(
     session: Session,
     options: dict[str, Any],
-    rate: Annotated[
-        str | None, typer.Option("--rate", help="Maximum rate of attempts, such as 5/s, 100/min or 30/10s")
-    ] = None,
-    burst: Annotated[
-        str | None,
-        typer.Option(
-            "--burst",
-            help="Attempts that may start at once under --rate (default: 0.1 seconds' worth, at least 1)",
-            metavar="N",
-        ),
-    ] = None,
-    concurrency: Annotated[
-        str | None, typer.Option("--concurrency", help="Maximum concurrent attempts across all workers", metavar="N")
-    ] = None,
-    weight: Annotated[
-        str | None,
-        typer.Option(
-            "--weight", help="The tenant's share of capacity relative to other tenants (default: 1)", metavar="N"
-        ),
-    ] = None,
-    max_waiting: Annotated[
-        str | None, typer.Option("--max-waiting", help="Maximum number of waiting deliveries", metavar="N")
-    ] = None,
-    when_full: Annotated[
-        str | None,
-        typer.Option(
-            "--when-full",
-            help="Action when --max-waiting is exceeded: refuse new deliveries, or accept and flag them "
-            "(default: refuse)",
-            metavar="ACTION",
-        ),
-    ] = None,
+    rate: Annotated[str | None, _limit_option("rate", None)] = None,
+    burst: Annotated[str | None, _limit_option("burst")] = None,
+    concurrency: Annotated[str | None, _limit_option("concurrency")] = None,
+    weight: Annotated[str | None, _limit_option("weight")] = None,
+    max_waiting: Annotated[str | None, _limit_option("max_waiting")] = None,
+    when_full: Annotated[str | None, _limit_option("when_full", "ACTION")] = None,
     reason: WhyNot = None,
 ) -> int | None:
     """Set limits globally or for a handler, destination, tenant or credential scope.
@@ -73,10 +53,7 @@ def set_(
     given = {"rate": rate, "burst": burst, "concurrency": concurrency, "weight": weight, "max_waiting": max_waiting}
     changes: dict[str, Any] = {name: _value(name, text) for name, text in given.items() if text is not None}
     if when_full is not None:
-        words = {when.label: when for when in WhenFull}
-        if when_full not in words:
-            raise InvalidInput("--when-full must be refuse or flag", param="when_full")
-        changes["when_full"] = words[when_full]
+        changes["when_full"] = LIMIT_OPTIONS["when_full"](when_full, "when_full")
     made = session.backend().limits.set(gate, reason=reason, actor=session.actor, **changes)
     if not session.out.is_table:
         session.out.document({**gate_json(session, made), "known": known})

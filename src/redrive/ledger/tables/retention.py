@@ -15,9 +15,10 @@ from dataclasses import dataclass, fields
 from typing import Any, Final, Self
 
 from redrive.domain.delivery import Disposition
+from redrive.domain.options import errors_at, option, optional, options_of, read_table
 from redrive.domain.units import DAY, HOUR, duration_text
 from redrive.domain.values import duration_us
-from redrive.errors import ConfigError, InvalidInput
+from redrive.errors import ConfigError
 from redrive.ledger.records import Record
 from redrive.ledger.statements import sql
 from redrive.ledger.tx import Tx
@@ -31,26 +32,27 @@ ENDED: Final = (Disposition.DELIVERED, Disposition.NO_OP, Disposition.DEAD, Disp
 """The final states, in the order of the SQL statements' parameters."""
 
 
+def _period(description: str, default: int | None = None) -> Any:
+    default_text = None if default else f'``"{FOREVER}"``'
+    return option(default, optional(duration_us, FOREVER), description, unit="us", default_text=default_text)
+
+
 @dataclass(frozen=True, slots=True)
 class RetentionRules(Record):
     """Retention periods for finished deliveries, in microseconds. None keeps them forever.
-
-    Attributes:
-        delivered: Period for successful deliveries. Defaults to None.
-        no_op: Period for deliveries that had nothing to do. Defaults to None.
-        dead: Period for dead-lettered deliveries. Open dead letters are always kept. Defaults to None.
-        cancelled: Period for cancelled deliveries. Defaults to None.
-        identity: How long a deleted delivery's idempotency key is remembered. Defaults to 365 days.
 
     Raises:
         ConfigError: A period is under one hour, or ``identity`` is shorter than another period.
     """
 
-    delivered: int | None = None
-    no_op: int | None = None
-    dead: int | None = None
-    cancelled: int | None = None
-    identity: int | None = IDENTITY
+    delivered: int | None = _period("Retention period for successful deliveries.")
+    no_op: int | None = _period("Retention period for deliveries that had nothing to do.")
+    dead: int | None = _period("Retention period for dead-lettered deliveries. Open dead letters are always kept.")
+    cancelled: int | None = _period("Retention period for cancelled deliveries.")
+    identity: int | None = _period(
+        "How long a deleted delivery's idempotency key is remembered. Must be at least as long as the other periods.",
+        IDENTITY,
+    )
 
     def __post_init__(self) -> None:
         for name, kept in self.items():
@@ -77,24 +79,18 @@ class RetentionRules(Record):
         """
         if isinstance(raw, cls):
             return raw
-        told = isinstance(raw, Mapping)
+        rules = options_of(cls)
         if isinstance(raw, str):
             pairs = [part.partition("=") for part in raw.split(",") if part.strip()]
             raw = {name.strip(): value.strip() for name, _, value in pairs}
+            if not raw.keys() <= rules.keys():  # do not quote the text, which may be a misplaced secret
+                raise ConfigError(f"unknown retention rule; valid rules: {', '.join(rules)}", param="retention")
         if not isinstance(raw, Mapping):
             raise ConfigError(
                 "retention must be a table, for example [retention] with delivered = '90d'", param="retention"
             )
-        names = [each.name for each in fields(cls)]
-        given: dict[str, int | None] = {}
-        for name, value in raw.items():
-            if name not in names:
-                what = f"unknown retention rule {name!r}" if told else "unknown retention rule"
-                raise ConfigError(f"{what}; valid rules: {', '.join(names)}", param="retention")
-            try:
-                given[name] = None if value == FOREVER else duration_us(value, name)
-            except InvalidInput as exc:
-                raise ConfigError(f"retention: {exc.message}, or {FOREVER!r}", param="retention") from None
+        with errors_at("retention", param="retention", kind=ConfigError):
+            given = read_table(raw, rules, listing="valid rules")
         given.setdefault("identity", max(IDENTITY, *(kept or 0 for kept in given.values()), 0))
         return cls(**given)
 

@@ -1,0 +1,144 @@
+"""Each setting is declared once, and its parser, option and reference entry agree with the declaration."""
+
+from __future__ import annotations
+
+import inspect
+import re
+import tomllib
+from dataclasses import fields, replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from tests.unit.test_cli_help import COMMANDS
+from tests.unit.test_reference import ROOT, keys, section
+
+from redrive.bridge import settings as queues
+from redrive.cleanup import options as cleanup
+from redrive.config.limits import BREAKER_OPTIONS, LIMIT_OPTIONS
+from redrive.config.settings import DECLARED, READERS, Settings, flag_of, load
+from redrive.domain.options import options_of
+from redrive.domain.recovery_rules import RecoveryRules
+from redrive.errors import ConfigError
+from redrive.ledger.tables.retention import RetentionRules
+from redrive.scheduling import definition as schedules
+from redrive.worker.settings import WorkerSettings
+
+SOURCES = {path.relative_to(ROOT / "src/redrive").as_posix(): path for path in (ROOT / "src/redrive").rglob("*.py")}
+SECTIONS = {
+    "Settings": {name: setting.option for name, setting in DECLARED.items()},
+    "retention": options_of(RetentionRules),
+    "limits": LIMIT_OPTIONS,
+    "breaker": BREAKER_OPTIONS,
+    "schedules": schedules.OPTIONS,
+    "recovery": options_of(RecoveryRules),
+    "queues": queues.OPTIONS,
+    "cleanup": cleanup.OPTIONS,
+}
+SMALLEST_TABLES = {
+    "retention": "[retention]",
+    "limits": "[limits.tenant.a]",
+    "breaker": "[breaker]",
+    "schedules": "[schedules.a]\nevery = 60",
+    "recovery": "[recovery]",
+    "queues": '[queues.a]\nkind = "redis-stream"\nurl = "redis://localhost"',
+    "cleanup": '[cleanup.a]\ntable = "t"\ntenant = false\nage = "at"\nkeep = "9d"\nholds = false',
+}
+
+
+def documented_defaults(heading: str) -> dict[str, str]:
+    return dict(re.findall(r"^\| `(\w+)` \| `([^`]+)` \|", section("configuration.md", heading), re.MULTILINE))
+
+
+def load_file(directory: Path, content: bytes) -> Settings:
+    (directory / "redrive.toml").write_bytes(content)
+    return load(environ={}, cwd=directory)
+
+
+def test_every_field_of_settings_is_declared() -> None:
+    assert {field.name for field in fields(Settings)} == {*DECLARED, "origins"}
+
+
+def test_every_table_and_queue_option_is_declared() -> None:
+    assert {name for name, setting in DECLARED.items() if setting.type.is_table} == SECTIONS.keys() - {"Settings"}
+    assert queues._COMMON.union(*(kind.options for kind in queues.KINDS.values())) == queues.OPTIONS.keys()
+
+
+@pytest.mark.parametrize("heading", SECTIONS)
+def test_every_option_has_a_reference_entry_with_its_description(heading: str) -> None:
+    assert keys("configuration.md", heading) == SECTIONS[heading].keys()
+    reference = section("configuration.md", heading)
+    for key, option in SECTIONS[heading].items():
+        assert option.description, key
+        assert option.description.replace("``", "`") in reference, key
+
+
+@pytest.mark.parametrize("model", [Settings, RetentionRules, RecoveryRules, queues.QueueSettings])
+def test_a_docstring_does_not_describe_a_declared_field_again(model: Any) -> None:
+    described = set(re.findall(r"^ +(\w+): ", inspect.getdoc(model) or "", re.MULTILINE))
+    assert not described & {option.attribute for option in options_of(model).values()}
+
+
+def test_command_line_help_comes_from_the_declarations() -> None:
+    options = {parameter.opts[0]: parameter.help for parameter in COMMANDS["redrive config"].params}
+    for name, setting in DECLARED.items():
+        if setting.type.metavar is not None:
+            assert options[flag_of(name)].replace("; repeatable", "") == setting.option.help()
+    assert options["--lease"].endswith("(default: 30s)")
+    limit_options = {parameter.name: parameter.help for parameter in COMMANDS["redrive limit set"].params}
+    assert limit_options.items() >= {(name, option.help()) for name, option in LIMIT_OPTIONS.items()}
+
+
+def test_defaults_match_those_of_a_worker_built_in_python() -> None:
+    assert Settings().with_worker(WorkerSettings(), "application").origins == {}
+
+
+def test_documented_defaults_match_the_settings() -> None:
+    defaults = documented_defaults("Settings")
+    assert {"lease", "console", "max_payload"} <= defaults.keys()
+    for name, text in defaults.items():
+        assert READERS[name](tomllib.loads(f"value = {text}")["value"], False) == getattr(Settings(), name), name
+
+
+@pytest.mark.parametrize(("name", "smallest"), SMALLEST_TABLES.items())
+def test_documented_table_defaults_match_the_parsers(tmp_path: Path, name: str, smallest: str) -> None:
+    other_kinds = queues.OPTIONS.keys() - queues._COMMON - queues.KINDS["redis-stream"].options
+    skipped = other_kinds if name == "queues" else set()
+    lines = [f"{key} = {value}" for key, value in documented_defaults(name).items() if key not in skipped]
+    assert lines
+    documented = getattr(load_file(tmp_path, "\n".join([smallest, *lines]).encode()), name)
+    actual = getattr(load_file(tmp_path, smallest.encode()), name)
+    if name == "schedules":  # Timings compare by identity.
+        documented["a"] = replace(documented["a"], timing=actual["a"].timing)
+    assert documented == actual
+
+
+@pytest.mark.parametrize(("name", "smallest"), SMALLEST_TABLES.items())
+def test_every_table_suggests_the_key_that_was_misspelled(tmp_path: Path, name: str, smallest: str) -> None:
+    key = "reclaim" if name == "queues" else list(SECTIONS[name])[-1]
+    with pytest.raises(ConfigError) as caught:
+        load_file(tmp_path, f"{smallest}\n{key[:-1]} = 1".encode())
+    assert (caught.value.param, caught.value.hint) == (name, f"did you mean {key}?")
+
+
+@pytest.mark.parametrize(
+    ("content", "detail"),
+    [
+        (b"slots = 5\nlease = 30s", "line 2"),
+        (b"slots = 5\n# caf\xe9", "line 2"),
+        (b"slots = " + b"[" * 5000, "not valid TOML"),
+        (b"slots = " + b"9" * 5000, "not valid TOML"),
+    ],
+    ids=["syntax", "latin-1", "deep nesting", "huge integer"],
+)
+def test_a_malformed_file_is_a_configuration_error(tmp_path: Path, content: bytes, detail: str) -> None:
+    with pytest.raises(ConfigError, match=detail) as caught:
+        load_file(tmp_path, content)
+    assert caught.value.param == "config"
+    assert caught.value.hint
+
+
+@pytest.mark.parametrize(("library", "module"), [("tomllib", "domain/toml.py"), ("difflib", "domain/spelling.py")])
+def test_one_module_parses_toml_and_one_suggests_names(library: str, module: str) -> None:
+    users = {name for name, path in SOURCES.items() if library in path.read_text(encoding="utf-8")}
+    assert users - {"cleanup/suggest.py"} == {module}
