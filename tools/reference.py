@@ -79,6 +79,13 @@ TABLES = {
     "cleanup": cleanup_options.OPTIONS,
 }
 """The options of each table in the configuration file."""
+TABLE_OF_CLASS = {
+    "RetentionRules": "retention",
+    "Limit": "limits",
+    "BreakerRules": "breaker",
+    "RecoveryRules": "recovery",
+    "QueueSettings": "queues",
+}
 MICROSECONDS = {"d": 86_400_000_000, "h": 3_600_000_000, "m": 60_000_000, "s": 1_000_000}
 
 
@@ -341,6 +348,8 @@ def literal(value: Any, *, duration: bool = False) -> str:
         ]
         arguments = [f"{name}={literal(getattr(value, name), duration=name != 'max_attempts')}" for name in names]
         return f"Policy({', '.join(arguments)})"
+    if isinstance(value, enum.Enum):
+        return f"{type(value).__name__}.{value.name}"
     if isinstance(value, Ceiling):
         return f"Ceiling({literal(value.deliveries)}, {literal(value.rate)})"
     if isinstance(value, Rate):
@@ -353,19 +362,15 @@ def literal(value: Any, *, duration: bool = False) -> str:
 
 
 def declared_options(cls: Any) -> dict[str, Option]:
-    """Return the options that a dataclass declares on its fields, by attribute."""
-    model = (
-        getattr(importlib.import_module(cls.canonical_path.rpartition(".")[0]), cls.name)
-        if "dataclass" in cls.labels
-        else None
-    )
-    return {option.attribute or key: option for key, option in options_of(model).items()} if model else {}
+    """Return the configuration options that describe a class's fields, by attribute."""
+    declared = TABLES.get(TABLE_OF_CLASS.get(cls.name, ""), {})
+    return {option.attribute or key: option for key, option in declared.items()}
 
 
 def fields(cls: Any) -> str:
     """List a class's fields, enum members and documented attributes."""
     declared = declared_options(cls)
-    described = attributes(cls) | {name: prose(option.description) for name, option in declared.items()}
+    described = {name: prose(option.description) for name, option in declared.items()} | attributes(cls)
     arguments = {one.name for one in sections(cls, "parameters")}
     lines = []
     for one in public(cls):

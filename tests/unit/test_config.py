@@ -409,7 +409,7 @@ def test_there_is_a_thread_for_each_slot_unless_a_layer_says_otherwise(tmp_path:
     assert load({"slots": "9"}, environ={}, cwd=tmp_path).worker().thread_limit == 4
     back = load({"threads": "slots"}, environ={}, cwd=tmp_path)
     assert (back.threads, back.worker(WorkerSettings(slots=6, threads=2)).thread_limit) == (None, 6)
-    with pytest.raises(ConfigError, match="a whole number.*slots"):
+    with pytest.raises(ConfigError, match=r"a whole number.*slots"):
         load({"threads": "many"}, environ={}, cwd=tmp_path)
 
 

@@ -138,6 +138,12 @@ def test_a_malformed_file_is_a_configuration_error(tmp_path: Path, content: byte
     assert caught.value.hint
 
 
+@pytest.mark.parametrize("line", [b'slots = "20"', b'allow_http = "true"', b'breaker.share = "0.5"'])
+def test_a_quoted_number_or_boolean_is_named_as_the_cause(tmp_path: Path, line: bytes) -> None:
+    with pytest.raises(ConfigError, match="without quotes"):
+        load_file(tmp_path, line)
+
+
 @pytest.mark.parametrize(("library", "module"), [("tomllib", "domain/toml.py"), ("difflib", "domain/spelling.py")])
 def test_one_module_parses_toml_and_one_suggests_names(library: str, module: str) -> None:
     users = {name for name, path in SOURCES.items() if library in path.read_text(encoding="utf-8")}

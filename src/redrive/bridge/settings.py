@@ -115,7 +115,7 @@ class QueueSettings:
     queue: str = option(
         "", _name, "The queue or stream on the broker.", default_text="the table's name, unless ``exchange`` is set"
     )
-    dead: str | None = option(None, _name, "The dead-letter queue or stream, for consuming and importing.")
+    dead: str | None = option(None, _name, "The dead-letter queue or stream. Required for consuming and importing.")
     exchange: str = option("", _name, "Publish through this exchange instead of directly to ``queue``.")
     routing_key: str = option("", _name, "The routing key to use with ``exchange``.")
     region: str | None = option(None, _name, "The AWS region.", default_text="from ``url`` or the AWS configuration")
@@ -141,9 +141,16 @@ class QueueSettings:
         "Header or JSON field that holds a consumed message's idempotency key.",
         default_text="the message's ID",
     )
-    tenant: str | None = option(None, _name, "Header or JSON field that holds a consumed message's tenant.")
+    tenant: str | None = option(
+        None,
+        _name,
+        "Header or JSON field that holds a consumed message's tenant.",
+        default_text="the tenant ``default``",
+    )
     max_backlog: int = option(10_000, integer_in(1), "Number of waiting jobs at which consuming stops.")
-    auto_import: bool = option(False, boolean, "Whether workers import dead letters continuously.", key="import")
+    auto_import: bool = option(
+        False, boolean, "Whether workers import dead letters continuously, and not only during a replay.", key="import"
+    )
     idempotent: bool = option(False, boolean, "Whether the queue's consumer can safely process a message twice.")
     watch: float | None = option(
         None,
@@ -152,7 +159,11 @@ class QueueSettings:
         default_text="60 seconds, or on SQS the visibility timeout × (``maxReceiveCount`` + 1)",
     )
     sandboxed: bool = False
-    default_origin: bool = option(False, boolean, "Whether dead letters of unknown origin belong to this queue.")
+    default_origin: bool = option(
+        False,
+        boolean,
+        "Whether dead letters of unknown origin belong to this queue. One queue per dead-letter queue can set it.",
+    )
     bindings: tuple[tuple[str, str], ...] | None = option(
         None,
         _bindings,

@@ -18,7 +18,8 @@ from typer.core import TyperCommand, TyperGroup
 
 from redrive.cli.output import Mode, Output
 from redrive.cli.session import Session
-from redrive.config.settings import DECLARED, Setting, flag_of
+from redrive.config.parsers import Setting
+from redrive.config.settings import DECLARED, flag_of
 from redrive.errors import InvalidInput, NotFound, RedriveError
 from redrive.ledger.queries.criteria import PARAMETERS, refuse_empty
 

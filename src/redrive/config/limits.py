@@ -80,7 +80,11 @@ BREAKER_OPTIONS: Final = options_of(
     enabled=Option(_as_breaker_error(boolean), "Whether circuit breakers are used."),
     share=Option(_as_breaker_error(number), "Failure ratio that opens the breaker, above 0 and up to 1."),
     volume=Option(_as_breaker_error(integer), "Minimum number of attempts in the window before the breaker can open."),
-    window=_duration("window_us", "Period over which failures are counted, from 5 seconds to 1 hour."),
+    window=_duration(
+        "window_us",
+        "Period over which failures are counted, from 5 seconds to 1 hour. "
+        "It is extended to three times the longest attempt, if that is longer.",
+    ),
     open_for=_duration("open_us", "Time until the first probe. Doubles after each failed probe."),
     open_at_most=_duration("open_most_us", "Maximum time between probes while the breaker is open."),
     disable_after=_duration(

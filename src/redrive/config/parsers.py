@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from dataclasses import field
 from ipaddress import ip_network
 from typing import Any, Final, NamedTuple
 
 from redrive._compat import lazy_names
 from redrive.config.limits import told
-from redrive.domain.options import Reader, boolean, integer, integer_in, one_of, optional, string
+from redrive.domain.options import Option, Reader, boolean, integer, integer_in, one_of, optional, string
 from redrive.domain.values import check_label, check_slug, duration_us
 from redrive.ledger.opening import check_url
 from redrive.ledger.tables.retention import RetentionRules
 from redrive.queues.url import check_mechanism, redacted
 from redrive.webhooks.guard import AddressPolicy
+from redrive.worker.settings import WorkerSettings
 
 __getattr__ = lazy_names(__name__, "redrive.config.settings", "READERS")
 
@@ -63,6 +65,37 @@ class ValueType(NamedTuple):
     cli_type: Any = str
     unit: str | None = None
     is_table: bool = False
+
+
+class Setting(NamedTuple):
+    """The declaration of a top-level setting. ``worker`` is the :class:`WorkerSettings` attribute that it sets."""
+
+    name: str
+    type: ValueType
+    option: Option
+    worker: str | None
+
+    def parse(self, raw: Any, text: bool) -> Any:
+        """Validate a value from a file or, with ``text``, from an option or variable."""
+        value = self.option(self.type.from_text(raw) if text else raw, self.name)
+        return value if self.worker is None else getattr(WorkerSettings(**{self.worker: value}), self.worker)
+
+
+def setting(
+    default: Any,
+    value_type: ValueType,
+    description: str,
+    *,
+    default_text: str | None = None,
+    worker: str | None = None,
+    secret: bool = False,
+) -> Any:
+    """Declare a field of ``Settings``. A callable ``default`` computes the default."""
+    displayed_default = None if callable(default) else value_type.display(default)
+    option = Option(value_type.read, description, displayed_default, default_text, value_type.unit)
+    arguments: dict[str, Any] = {"default_factory" if callable(default) else "default": default}
+    metadata = {"type": value_type, "option": option, "worker": worker}
+    return field(**arguments, repr=not secret, hash=not value_type.is_table, metadata=metadata)
 
 
 def _integer_from_text(raw: Any) -> Any:

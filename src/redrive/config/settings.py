@@ -16,7 +16,7 @@ can reference, and those that Kubernetes sets for a Service whose name starts wi
 in the ledger URL are never displayed.
 """
 
-# ruff: noqa: RUF009 - _setting() declares a field, as dataclasses.field() does
+# ruff: noqa: RUF009 - setting() declares a field, as dataclasses.field() does
 
 from __future__ import annotations
 
@@ -35,10 +35,10 @@ from redrive.bridge.settings import QueueSettings, parse_queues
 from redrive.cleanup.options import parse_policies
 from redrive.cleanup.policy import RetentionPolicy
 from redrive.config.limits import parse_breaker, parse_limits
-from redrive.config.parsers import MIB, Expected, ValueType
+from redrive.config.parsers import MIB, Expected, Setting, setting
 from redrive.domain.breaker import BreakerRules
 from redrive.domain.gates import Gate, Limit
-from redrive.domain.options import Option, errors_at
+from redrive.domain.options import errors_at
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.domain.schedule import Schedule
 from redrive.domain.spelling import closest_name, did_you_mean
@@ -95,37 +95,6 @@ def default_actor() -> str:
         return f"uid-{os.getuid()}@localhost"
 
 
-class Setting(NamedTuple):
-    """The declaration of a top-level setting. ``worker`` is the :class:`WorkerSettings` attribute that it sets."""
-
-    name: str
-    type: ValueType
-    option: Option
-    worker: str | None
-
-    def parse(self, raw: Any, text: bool) -> Any:
-        """Validate a value from a file or, with ``text``, from an option or variable."""
-        value = self.option(self.type.from_text(raw) if text else raw, self.name)
-        return value if self.worker is None else getattr(WorkerSettings(**{self.worker: value}), self.worker)
-
-
-def _setting(
-    default: Any,
-    value_type: ValueType,
-    description: str,
-    *,
-    default_text: str | None = None,
-    worker: str | None = None,
-    secret: bool = False,
-) -> Any:
-    """Declare a field of :class:`Settings`. A callable ``default`` computes the default."""
-    displayed_default = None if callable(default) else value_type.display(default)
-    option = Option(value_type.read, description, displayed_default, default_text, value_type.unit)
-    arguments: dict[str, Any] = {"default_factory" if callable(default) else "default": default}
-    metadata = {"type": value_type, "option": option, "worker": worker}
-    return field(**arguments, repr=not secret, hash=not value_type.is_table, metadata=metadata)
-
-
 @dataclass(frozen=True, slots=True)
 class Settings:
     """Validated configuration. Each field declares one setting, and ``origins`` has the source of each that was set.
@@ -133,125 +102,125 @@ class Settings:
     The parser, environment variable, command-line option and reference entry of a setting all come from its field.
     """
 
-    ledger: str = _setting(
+    ledger: str = setting(
         "sqlite:///redrive.db",
         types.LEDGER_URL,
         "Ledger database or API server: ``sqlite:///PATH``, ``postgresql://user@host/db`` or ``https://host``.",
         secret=True,
     )
-    environment: str = _setting("development", types.SLUG, "Environment that the ledger must belong to.")
-    app: str | None = _setting(
+    environment: str = setting("development", types.SLUG, "Environment that the ledger must belong to.")
+    app: str | None = setting(
         None, types.IMPORT_PATH, "Import path of your ``Redrive`` object, such as ``shop.tasks:app``."
     )
-    app_version: str | None = _setting(
+    app_version: str | None = setting(
         None, types.VERSION, "Version of your application, shown in the worker list.", worker="app_version"
     )
-    slots: int = _setting(
+    slots: int = setting(
         100,
         types.COUNT,
         "Maximum concurrent attempts per worker process.",
         default_text="100, or 16 with synchronous handlers",
         worker="slots",
     )
-    lease: float = _setting(
+    lease: float = setting(
         30.0, types.DURATION, "Time without a heartbeat before an attempt is considered lost.", worker="lease_s"
     )
-    reap: float = _setting(
+    reap: float = setting(
         1.0, types.DURATION, "Interval between checks for expired leases and deliveries.", worker="reap_s"
     )
-    poll: float = _setting(5.0, types.DURATION, "Maximum interval between checks for due deliveries.", worker="poll_s")
-    drain: float = _setting(
+    poll: float = setting(5.0, types.DURATION, "Maximum interval between checks for due deliveries.", worker="poll_s")
+    drain: float = setting(
         20.0, types.DURATION, "Time that running attempts get to finish at shutdown.", worker="drain_s"
     )
-    threads: int | None = _setting(
+    threads: int | None = setting(
         None, types.THREADS, "Threads for synchronous handlers, or ``slots`` for one per slot.", worker="threads"
     )
-    solo_children: int | None = _setting(
+    solo_children: int | None = setting(
         None,
         types.COUNT,
         "Maximum isolated processes for jobs suspected of crashing a worker. 0 disables isolation.",
         default_text="8, or one per slot if fewer",
         worker="solo_children",
     )
-    processes: int = _setting(1, types.PROCESSES, "Number of worker processes.")
-    max_payload: int = _setting(MIB, types.SIZE, "Maximum payload size.", default_text='``"1MiB"``')
-    allowed_private: tuple[str, ...] = _setting((), types.NETWORKS, "Private networks to exempt from SSRF protection.")
-    allowed_ports: tuple[int, ...] = _setting((443,), types.PORTS, "Ports that webhooks may connect to.")
-    allow_http: bool = _setting(False, types.BOOLEAN, "Let destinations opt in to plain HTTP.")
-    retention: RetentionRules | None = _setting(
+    processes: int = setting(1, types.PROCESSES, "Number of worker processes.")
+    max_payload: int = setting(MIB, types.SIZE, "Maximum payload size.", default_text='``"1MiB"``')
+    allowed_private: tuple[str, ...] = setting((), types.NETWORKS, "Private networks to exempt from SSRF protection.")
+    allowed_ports: tuple[int, ...] = setting((443,), types.PORTS, "Ports that webhooks may connect to.")
+    allow_http: bool = setting(False, types.BOOLEAN, "Let destinations opt in to plain HTTP.")
+    retention: RetentionRules | None = setting(
         None,
         types.RETENTION,
         "How long to keep finished deliveries, such as ``delivered=90d,no_op=7d``.",
         default_text="forever",
     )
-    retry_share: float = _setting(
+    retry_share: float = setting(
         0.25,
         types.SHARE,
         "Maximum fraction of started attempts that may be retries while first attempts are waiting.",
         worker="retry_share",
     )
-    limits: Mapping[Gate, Limit] | None = _setting(
+    limits: Mapping[Gate, Limit] | None = setting(
         None, types.table(parse_limits), "Rate, concurrency and queue depth limits."
     )
-    breaker: BreakerRules = _setting(
+    breaker: BreakerRules = setting(
         BreakerRules, types.table(parse_breaker), "Circuit breaker settings.", worker="breaker"
     )
-    schedules: Mapping[str, Schedule] | None = _setting(None, types.table(parse_schedules, "timing"), "Recurring jobs.")
-    recovery: RecoveryRules = _setting(
+    schedules: Mapping[str, Schedule] | None = setting(None, types.table(parse_schedules, "timing"), "Recurring jobs.")
+    recovery: RecoveryRules = setting(
         RecoveryRules, types.table(RecoveryRules.parse), "Replay limits and approval rules."
     )
-    cleanup: Mapping[str, RetentionPolicy] | None = _setting(
+    cleanup: Mapping[str, RetentionPolicy] | None = setting(
         None, types.table(parse_policies, "table"), "Cleanup policies for your own database tables."
     )
-    queues: Mapping[str, QueueSettings] | None = _setting(
+    queues: Mapping[str, QueueSettings] | None = setting(
         None, types.table(parse_queues, "kind"), "Queues on RabbitMQ, SQS, Redis streams or BullMQ."
     )
-    tenant: str = _setting(
+    tenant: str = setting(
         "default",
         types.LABEL,
         "Tenant of new work and destinations. If set, commands find only this tenant's IDs and names.",
         default_text="the tenant named default, or the owner of an ID",
     )
-    actor: str = _setting(default_actor, types.LABEL, "Name to record in the audit log.", default_text="user@host")
-    check_schemas: bool = _setting(False, types.BOOLEAN, "Validate payloads against their JSON Schema when publishing.")
-    console: tuple[str, int] | None = _setting(
+    actor: str = setting(default_actor, types.LABEL, "Name to record in the audit log.", default_text="user@host")
+    check_schemas: bool = setting(False, types.BOOLEAN, "Validate payloads against their JSON Schema when publishing.")
+    console: tuple[str, int] | None = setting(
         ("127.0.0.1", 8787),
         types.ADDRESS,
         "``HOST:PORT`` at which ``redrive up`` serves the console and API, or ``off``.",
     )
-    log_format: str = _setting("text", types.LOG_FORMAT, "Format of worker logs: ``text`` or ``json``.")
+    log_format: str = setting("text", types.LOG_FORMAT, "Format of worker logs: ``text`` or ``json``.")
     origins: Mapping[str, str] = field(default_factory=dict, compare=False)
     _: KW_ONLY
-    mechanism: str = _setting(
+    mechanism: str = setting(
         DATABASE,
         types.MECHANISM,
         "URL of the Redis, RabbitMQ or SQS queue that wakes workers, or ``database``, which needs no broker.",
         secret=True,
     )
-    public_url: str | None = _setting(
+    public_url: str | None = setting(
         None,
         types.PUBLIC_URL,
         "URL or path prefix at which a reverse proxy serves the console and API, such as ``/redrive``.",
     )
-    trusted_proxies: tuple[str, ...] | None = _setting(
+    trusted_proxies: tuple[str, ...] | None = setting(
         None,
         types.PROXIES,
         "Proxy addresses or networks whose ``X-Forwarded-For`` and ``X-Forwarded-Proto`` headers are accepted.",
         default_text="``FORWARDED_ALLOW_IPS``, or else 127.0.0.1",
     )
-    sign_in_link: bool = _setting(
+    sign_in_link: bool = setting(
         True,
         types.BOOLEAN,
         "Print an admin sign-in link when ``redrive up`` starts. Turn this off if output is logged.",
     )
-    handler: tuple[str, ...] = _setting(
+    handler: tuple[str, ...] = setting(
         (),
         types.HANDLERS,
         "Run only these handlers: names, or patterns such as ``reports.*``.",
         default_text="all",
         worker="handlers",
     )
-    exclude_handler: tuple[str, ...] = _setting(
+    exclude_handler: tuple[str, ...] = setting(
         (), types.HANDLERS, "Do not run these handlers: names or patterns.", worker="exclude_handlers"
     )
 
@@ -265,8 +234,8 @@ class Settings:
 
     def items(self) -> Iterator[tuple[str, Any, str]]:
         """Yield (name, display value, origin) for each setting, in documentation order."""
-        for name, setting in DECLARED.items():
-            yield name, setting.type.display(getattr(self, name)), self.origin(name)
+        for name, declared in DECLARED.items():
+            yield name, declared.type.display(getattr(self, name)), self.origin(name)
 
     def with_value(self, name: str, value: Any, origin: str) -> Settings:
         """Return a copy with one setting changed."""
@@ -304,8 +273,8 @@ class Settings:
 DECLARED: Final = {item.name: Setting(item.name, **item.metadata) for item in fields(Settings) if item.metadata}
 """The declaration of each setting, by name."""
 NAMES: Final = tuple(DECLARED)
-READERS: Final = {name: setting.parse for name, setting in DECLARED.items()}
-_WORKER: Final = {name: setting.worker for name, setting in DECLARED.items() if setting.worker}
+READERS: Final = {name: declared.parse for name, declared in DECLARED.items()}
+_WORKER: Final = {name: declared.worker for name, declared in DECLARED.items() if declared.worker}
 
 
 class _Layer(NamedTuple):

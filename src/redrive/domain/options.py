@@ -5,6 +5,7 @@ An option is declared once. Its parsing, its command-line help and its reference
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import MISSING, dataclass, field, fields, replace
@@ -126,18 +127,21 @@ def errors_at(path: str = "", *, param: str | None = None, kind: type[InvalidInp
 # Readers. Their errors never quote the value, which may be a misplaced secret.
 
 
-def _instance(kind: Any, expected: str) -> Reader:
+def _instance(kind: Any, expected: str, unquoted: str | None = None) -> Reader:
+    """Return a reader for a type. Text that matches ``unquoted`` would be valid without its quotes."""
+
     def read(raw: object, name: str) -> Any:
         if not isinstance(raw, kind) or (isinstance(raw, bool) and kind is not bool):
-            raise InvalidInput(f"{name} must be {expected}", param=name)
+            is_quoted = isinstance(raw, str) and unquoted and re.fullmatch(unquoted, raw)
+            raise InvalidInput(f"{name} must be {expected}{', without quotes' if is_quoted else ''}", param=name)
         return raw
 
     return read
 
 
-boolean: Final = _instance(bool, "true or false")
-integer: Final = _instance(int, "a whole number")
-number: Final = _instance(int | float, "a number")
+boolean: Final = _instance(bool, "true or false", "true|false")
+integer: Final = _instance(int, "a whole number", "[0-9]{1,18}")
+number: Final = _instance(int | float, "a number", "[0-9.]{1,18}")
 string: Final = _instance(str, "text")
 
 
