@@ -1,14 +1,4 @@
-"""Parse and validate cleanup policies given in code or in a configuration file.
-
-::
-
-    [cleanup.notes]
-    table = "viewing_note"
-    tenant = "tenant_id"
-    age = "created_at"
-    keep = "180d"
-    holds = { table = "legal_hold", object = "note_id", tenant = "tenant_id", released = "released_at" }
-"""
+"""Parse and validate cleanup policies given in code or in a configuration file."""
 
 from __future__ import annotations
 

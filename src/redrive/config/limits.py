@@ -1,22 +1,4 @@
-"""Parsing of limits and circuit breaker settings from configuration tables.
-
-::
-
-    [limits.all]
-    rate = "500/s"
-    [limits.handler.mail]
-    concurrency = 5
-    [limits.tenant.acme]
-    weight = 3
-    max_waiting = 10000
-    [limits.destination.shop]        # by name or by ID
-    rate = "10/s"
-    burst = 1
-
-    [breaker]
-    share = 0.8
-    open_for = "30s"
-"""
+"""Parsing of limits and circuit breaker settings from configuration tables."""
 
 from __future__ import annotations
 

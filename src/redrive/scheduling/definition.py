@@ -1,13 +1,4 @@
-"""Parse schedule definitions from code and configuration files.
-
-::
-
-    [schedules.report]
-    cron = "0 2 * * *"
-    timezone = "Europe/Berlin"
-    handler = "report"               # defaults to the schedule's name
-    payload = { format = "pdf" }
-"""
+"""Parse schedule definitions from code and configuration files."""
 
 from __future__ import annotations
 
