@@ -17,6 +17,8 @@ from redrive.bridge import settings as queues
 from redrive.cleanup import options as cleanup
 from redrive.config.limits import BREAKER_OPTIONS, LIMIT_OPTIONS
 from redrive.config.settings import DECLARED, READERS, Settings, flag_of, load
+from redrive.domain.breaker import BreakerRules
+from redrive.domain.gates import Limit
 from redrive.domain.options import options_of
 from redrive.domain.recovery_rules import RecoveryRules
 from redrive.errors import ConfigError
@@ -73,10 +75,20 @@ def test_every_option_has_a_reference_entry_with_its_description(heading: str) -
         assert option.description.replace("``", "`") in reference, key
 
 
-@pytest.mark.parametrize("model", [Settings, RetentionRules, RecoveryRules, queues.QueueSettings])
-def test_a_docstring_does_not_describe_a_declared_field_again(model: Any) -> None:
+@pytest.mark.parametrize(
+    ("heading", "model"),
+    [
+        ("Settings", Settings),
+        ("retention", RetentionRules),
+        ("limits", Limit),
+        ("breaker", BreakerRules),
+        ("recovery", RecoveryRules),
+        ("queues", queues.QueueSettings),
+    ],
+)
+def test_a_docstring_does_not_describe_a_declared_field_again(heading: str, model: Any) -> None:
     described = set(re.findall(r"^ +(\w+): ", inspect.getdoc(model) or "", re.MULTILINE))
-    assert not described & {option.attribute for option in options_of(model).values()}
+    assert not described & {option.attribute or key for key, option in SECTIONS[heading].items()}
 
 
 def test_command_line_help_comes_from_the_declarations() -> None:
@@ -147,4 +159,9 @@ def test_a_quoted_number_or_boolean_is_named_as_the_cause(tmp_path: Path, line: 
 @pytest.mark.parametrize(("library", "module"), [("tomllib", "domain/toml.py"), ("difflib", "domain/spelling.py")])
 def test_one_module_parses_toml_and_one_suggests_names(library: str, module: str) -> None:
     users = {name for name, path in SOURCES.items() if library in path.read_text(encoding="utf-8")}
-    assert users - {"cleanup/suggest.py"} == {module}
+    assert users == {module}
+
+
+@pytest.mark.parametrize("page", ["sweeps.md", "queues.md", "consuming.md", "importing.md"])
+def test_a_guide_does_not_repeat_the_table_of_options(page: str) -> None:
+    assert "| Option |" not in (ROOT / "docs" / page).read_text(encoding="utf-8")

@@ -5,7 +5,6 @@ Columns are recognised by type and name. Where a guess could be wrong, the draft
 
 from __future__ import annotations
 
-import difflib
 import json
 import re
 import textwrap
@@ -25,6 +24,7 @@ from redrive.cleanup.polymorphic import polymorphic_references
 from redrive.cleanup.references import Catalog
 from redrive.cleanup.rows import Rows
 from redrive.domain.handlers import OWN_RETENTION
+from redrive.domain.spelling import did_you_mean
 from redrive.domain.units import DAY
 from redrive.errors import ConfigError, InvalidInput, NotFound
 
@@ -61,8 +61,7 @@ def suggest(db: Connection, table: str, database: str | None = None, policies: S
     schema, name = split_name(table)
     tables = [f"{schema}.{one}" if schema else one for one in sa.inspect(db).get_table_names(schema)]
     if table not in tables:
-        near = difflib.get_close_matches(table, tables, 1)
-        hint = f"did you mean {near[0]}?" if near else "use SCHEMA.TABLE, or --database if it is in another database"
+        hint = did_you_mean(table, tables, "use SCHEMA.TABLE, or --database if it is in another database")
         raise NotFound(f"there is no table {table}", param="table", hint=hint)
     draft = _Draft(Catalog(db), table, [one for one in tables if not last_name(one).startswith("redrive_")], policies)
     policy = re.sub(r"[^a-z0-9]+", "_", snake(name)).strip("_")

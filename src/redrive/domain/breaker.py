@@ -41,20 +41,7 @@ class BreakerRules:
 
     A breaker opens when at least ``volume`` attempts finish within the window and at least ``share`` of them fail, once
     every worker has had time to report. After the open period, one delivery is sent as a probe. All durations are in
-    microseconds.
-
-    Attributes:
-        enabled: Whether circuit breakers are used.
-        share: Failure ratio that opens the breaker, above 0 and up to 1.
-        volume: Minimum number of attempts in the window.
-        window_us: Measurement window, extended to three times the longest attempt if that is longer. Defaults to 30
-            seconds.
-        open_us: Initial open period, doubled after each failed probe. Defaults to 30 seconds.
-        open_most_us: Maximum open period. Defaults to 10 minutes.
-        disable_us: Disable the destination if a probe fails after the breaker has gone this long without closing. None
-            means never. Defaults to 5 days.
-        probe_us: Delay before the first probe of a destination disabled by its breaker or by 410 Gone. Later probes
-            wait as long as it has been disabled, up to a day. Defaults to 1 hour.
+    microseconds, and None stands for ``"never"``.
 
     Raises:
         InvalidInput: A setting is out of range.

@@ -149,16 +149,7 @@ _UNITS: Final = {"d": 86_400_000_000, "h": 3_600_000_000, "min": 60_000_000, "s"
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """The limits of one scope, such as a handler, destination or tenant.
-
-    Attributes:
-        rate: Maximum rate of attempts. None means unlimited.
-        burst: Attempts that may start at once under ``rate``. Defaults to a tenth of a second's worth, at least 1.
-        concurrency: Exact maximum of unexpired leases across all workers. None means unlimited.
-        weight: A tenant's relative share of throughput among tenants with due deliveries.
-        max_waiting: Queue depth limit. None means unlimited.
-        when_full: Whether an enqueue over ``max_waiting`` is rejected or flagged.
-    """
+    """The limits of one scope, such as a handler, destination or tenant. None means unlimited, or the default burst."""
 
     rate: Rate | None = None
     burst: int | None = None
