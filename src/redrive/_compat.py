@@ -1,8 +1,8 @@
-"""Old module paths, resolved to the modules that replaced them.
+"""Released module paths and names, resolved to the ones that replaced them.
 
-An old path and its new path give the same module object, so ``isinstance``, old pickles and ``mock.patch`` keep
-working. No warning is emitted, because applications may treat warnings as errors. ``hatch_build.py`` generates a type
-stub for each row.
+An old name and its new name give the same object, so ``isinstance`` and old pickles keep working. No warning is
+emitted, because applications may treat warnings as errors. ``hatch_build.py`` generates type stubs from both tables:
+``MOVED`` for modules, and :data:`redrive._renamed.RENAMED` for the names in them.
 """
 
 from __future__ import annotations
@@ -13,6 +13,8 @@ from importlib import import_module
 from importlib.machinery import ModuleSpec
 from types import CodeType, ModuleType
 from typing import Any, Final
+
+from redrive._renamed import RENAMED
 
 MOVED: Final[dict[str, str]] = {
     "redrive.accepting": "redrive.app",
@@ -156,7 +158,7 @@ MOVED: Final[dict[str, str]] = {
 }
 
 
-class _Aliases:
+class _MovedModuleFinder:
     """An import hook that keeps the old paths of moved modules working.
 
     It is consulted last, so a real module or package with the old name takes precedence.
@@ -203,4 +205,104 @@ def lazy_names(module: str, source: str, *names: str) -> Callable[[str], Any]:
     return lookup
 
 
-sys.meta_path.append(_Aliases())
+_NEW_NAMES: Final = {new for renames in RENAMED.values() for new in renames.values()}
+
+
+def add_aliases(namespace: dict[str, Any]) -> None:
+    """Add to a module's globals the released names of everything that it defines, imports or exports lazily."""
+    aliases = {
+        old: name
+        for name in _NEW_NAMES.intersection(namespace)
+        for old, new in RENAMED.get(getattr(namespace[name], "__module__", ""), {}).items()
+        if new == name and "." not in old
+    }
+    for old, new in RENAMED.get(namespace["__name__"], {}).items():
+        owner, _, member = old.rpartition(".")
+        if owner:
+            alias_member(namespace[owner], member, new)
+        else:
+            aliases[old] = new
+    for old, new in aliases.items():
+        if new in namespace:
+            namespace.setdefault(old, namespace[new])
+        if new in namespace.get("__all__", ()):
+            namespace["__all__"] = [*namespace["__all__"], old]
+    if lazy := {old: new for old, new in aliases.items() if new not in namespace}:
+        lookup = namespace["__getattr__"]
+        namespace["__getattr__"] = lambda name: lookup(lazy.get(name, name))
+
+
+def alias_member(owner: Any, old: str, new: str) -> None:
+    """Make ``old`` another name for a member of a class. A subclass that overrides either name overrides both."""
+    if new in getattr(owner, "__members__", ()):
+        member = owner[new]
+        setattr(owner, old, member)
+        owner._member_map_[old] = member
+        return
+    setattr(owner, old, _member_alias(vars(owner).get(new), new))
+    previous_hook = vars(owner).get("__init_subclass__")
+
+    def share_override(subclass: Any, /, **options: Any) -> None:
+        overrides = vars(subclass)
+        if old in overrides and new not in overrides:
+            setattr(subclass, new, overrides[old])
+        elif new in overrides and old not in overrides:
+            setattr(subclass, old, _member_alias(overrides[new], new))
+        if previous_hook is None:
+            super(owner, subclass).__init_subclass__(**options)
+        else:
+            previous_hook.__func__(subclass, **options)
+
+    owner.__init_subclass__ = classmethod(share_override)
+
+
+def _member_alias(member: Any, name: str) -> Any:
+    """Return a method or property unchanged, or a property that forwards to the instance attribute ``name``."""
+    if callable(member) or isinstance(member, classmethod | property):
+        return member
+    return property(
+        getattr(member, "__get__", None) or (lambda self: getattr(self, name)),
+        lambda self, value: setattr(self, name, value),
+        lambda self: delattr(self, name),
+    )
+
+
+class _AliasingFinder:
+    """An import hook that has :func:`add_aliases` called on each of redrive's modules. Other finders locate them."""
+
+    def find_spec(self, name: str, path: Any = None, target: Any = None) -> ModuleSpec | None:
+        if not name.startswith("redrive."):
+            return None
+        for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
+            if hasattr(finder, "find_spec") and (spec := finder.find_spec(name, path, target)):
+                if spec.origin is not None:  # not an old module path or a folder of data files
+                    spec.loader = _AliasingLoader(spec.loader)  # type: ignore[assignment]
+                return spec
+        return None
+
+
+class _AliasingLoader:
+    """Stands in for a module's loader until the module is executed."""
+
+    def __init__(self, loader: Any) -> None:
+        self._loader = loader
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._loader, name)
+
+    def exec_module(self, module: Any) -> None:
+        module.__loader__ = module.__spec__.loader = self._loader
+        self._loader.exec_module(module)
+        add_aliases(vars(module))
+
+
+_ALIASING_FINDER: Final = _AliasingFinder()
+
+
+def install_aliasing_finder() -> None:
+    """Put the hook that adds released names before all other import hooks, which would bypass it."""
+    sys.meta_path[:] = [_ALIASING_FINDER, *(finder for finder in sys.meta_path if finder is not _ALIASING_FINDER)]
+
+
+install_aliasing_finder()
+sys.meta_path.append(_MovedModuleFinder())

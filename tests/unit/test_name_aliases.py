@@ -1,0 +1,157 @@
+"""Released names behave like the names that replaced them, and the project itself uses only the new ones."""
+
+from __future__ import annotations
+
+import ast
+import enum
+import functools
+import pickle
+import re
+import subprocess
+import sys
+from collections import Counter
+from collections.abc import Iterator
+from importlib import import_module
+from pathlib import Path
+from unittest import mock
+
+import pytest
+
+from redrive._compat import alias_member
+from redrive._renamed import RENAMED
+
+ROOT = Path(__file__).parents[2]
+SOURCES = sorted((ROOT / "src/redrive").rglob("*.py"))
+ROWS = [(module, old, new) for module, renames in RENAMED.items() for old, new in renames.items()]
+NAMED_BY_DJANGO = re.compile(r"django/(migrations/|management/commands/|models\.py)")
+"""Files whose class names Django requires or stores in the database."""
+OTHER_LIBRARIES = {"Connection", "Queue", "Session"}
+"""Old names that the manual also uses for the classes of other libraries."""
+
+
+@functools.cache
+def source_nodes() -> list[tuple[Path, ast.AST]]:
+    return [(file, node) for file in SOURCES for node in ast.walk(ast.parse(file.read_bytes()))]
+
+
+def test_every_alias_is_the_same_object_as_its_new_name() -> None:
+    for module_name, old, new in ROWS:
+        if module_name.startswith("redrive.contrib.django"):
+            continue  # needs a configured project; tests/compatibility/test_surface.py imports these modules
+        module = import_module(module_name)
+        owner, _, old = old.rpartition(".")
+        if owner:
+            members = vars(getattr(module, owner))
+            assert members[old] is members[new], (module_name, owner, old)
+        else:
+            assert getattr(module, old) is getattr(module, new), (module_name, old)
+            assert pickle.loads(f"c{module_name}\n{old}\n.".encode()) is getattr(module, new)
+            star_import: dict[str, object] = {}
+            exec(f"from {module_name} import *", star_import)
+            assert star_import.get(old) is star_import.get(new)
+
+
+def test_each_class_name_occurs_once() -> None:
+    counts = Counter(
+        node.name
+        for file, node in source_nodes()
+        if isinstance(node, ast.ClassDef) and not NAMED_BY_DJANGO.search(file.as_posix())
+    )
+    assert [name for name, count in counts.items() if count > 1] == []
+
+
+def documents() -> Iterator[tuple[Path, str]]:
+    for page in (ROOT / "README.md", *(ROOT / "docs").rglob("*.md"), *(ROOT / "examples").rglob("*.md")):
+        if page.name != "upgrading.md":
+            yield page, page.read_text(encoding="utf-8")
+    for file in (*SOURCES, *(ROOT / "examples").rglob("*.py"), *(ROOT / "src").rglob("*.html")):
+        if file.name != "_renamed.py":
+            yield file, file.read_text(encoding="utf-8")
+
+
+def test_the_manual_examples_and_source_use_only_new_names() -> None:
+    """An old name that still means something else is searched for only with its module or service."""
+    in_use = {getattr(node, "name", None) or getattr(node, "id", None) for _, node in source_nodes()}
+    in_use |= {node.asname for _, node in source_nodes() if isinstance(node, ast.alias)}
+    patterns = {r"(?!)"}
+    for module, old, _ in ROWS:
+        owner, _, name = old.rpartition(".")
+        if owner:
+            service = "app" if owner == "Redrive" else re.sub(r"(?<=.)([A-Z])", r"_\1", owner).lower()
+            patterns.add(rf"(?:{owner}|{service})\.{name}" if name in in_use or "_" not in name else rf"\w+\.{name}")
+        else:
+            patterns.add(rf"{re.escape(module)}(?:\.| import (?:\w+, )*){name}")
+    retired = {old for _, old, _ in ROWS if "." not in old} - in_use - OTHER_LIBRARIES
+    qualified = re.compile("(?:" + "|".join(sorted(patterns)) + r")\b")
+    old_names = {old.rpartition(".")[2] for _, old, _ in ROWS}
+    uses = []
+    for file, text in documents():
+        references = re.findall(r"\w[\w.]*\.\w+|redrive[\w.]* import [\w, ]+", text)
+        uses += [
+            (file.name, reference)
+            for reference in set(references)
+            if old_names.intersection(re.findall(r"\w+", reference)) and qualified.search(reference)
+        ]
+        uses += [(file.name, name) for name in retired.intersection(re.findall(r"`(\w+)`", text))]
+    assert not uses, str(uses)
+
+
+def test_a_module_that_imports_a_renamed_class_has_its_old_name() -> None:
+    assert import_module("redrive.running").Rest is import_module("redrive.runtime.backlog").Rest
+
+
+def test_aliases_survive_the_import_hook_of_pytest(tmp_path: Path) -> None:
+    (tmp_path / "test_old_name.py").write_text("def test_import():\n    from redrive.testing.sandbox import WorkDied\n")
+    (tmp_path / "conftest.py").write_text("import pytest\npytest.register_assert_rewrite('redrive.testing.sandbox')\n")
+    program = "import redrive, pytest; raise SystemExit(pytest.main(['-p', 'redrive.testing.plugin']))"
+    subprocess.run(
+        [sys.executable, "-c", program], cwd=tmp_path, env={"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}, check=True
+    )
+
+
+@pytest.fixture
+def service_class() -> type:
+    class Service:
+        def __init__(self) -> None:
+            self.limit = 1
+
+        def preview(self) -> str:
+            return "preview"
+
+        @functools.cached_property
+        def dead_letters(self) -> list[str]:
+            return []
+
+    for old, new in (("look", "preview"), ("letters", "dead_letters"), ("most", "limit")):
+        alias_member(Service, old, new)
+    return Service
+
+
+def test_overriding_either_name_overrides_both(service_class: type) -> None:
+    class WithOldName(service_class):
+        def look(self) -> str:
+            return f"old {super().look()}"
+
+    class WithNewName(WithOldName):
+        def preview(self) -> str:
+            return f"new {super().preview()}"
+
+    assert WithOldName().preview() == WithOldName().look() == "old preview"
+    assert WithNewName().preview() == WithNewName().look() == "new old preview"
+
+
+def test_an_old_attribute_can_be_read_assigned_and_patched(service_class: type) -> None:
+    service = service_class()
+    assert service.letters is service.dead_letters
+    service.most += 1
+    assert service.limit == service.most == 2
+    with mock.patch.object(service, "letters", ["patched"]):
+        assert service.dead_letters == ["patched"]
+    assert service.dead_letters == []
+
+
+def test_an_old_enum_member_is_an_alias() -> None:
+    state = enum.Enum("State", {"WAITING": 1})
+    alias_member(state, "PENDING", "WAITING")
+    assert state.PENDING is state["PENDING"] is state.WAITING
+    assert list(state) == [state.WAITING]
