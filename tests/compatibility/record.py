@@ -36,6 +36,8 @@ HERE = Path(__file__).parent
 FIRST_ON_POSTGRES = Version("0.2.0")
 FIRST_WITH_A_SURFACE = Version("0.3.0")
 """Since then nothing that could be imported or typed is taken away."""
+LAST_WITH_INTERNALS = Version("0.6.0.dev0+1167db8")
+"""Up to this version, recordings include the engine and console classes that public signatures lead to."""
 
 
 def main(version: str, commit: str | None = None) -> None:
@@ -46,7 +48,7 @@ def main(version: str, commit: str | None = None) -> None:
         extract(commit or commits()[version], source)
         session(source, place)
         if Version(version) >= FIRST_WITH_A_SURFACE:
-            surface(source, place)
+            surface(source, place, public_only=Version(version) > LAST_WITH_INTERNALS)
             typed = ROOT / "tests" / "typing" / f"api_{re.sub('[.+]', '_', version)}.py"
             shutil.copy(source / "tests" / "typing" / "api.py", typed)
 
@@ -117,7 +119,7 @@ def run(source: Path, module: str, *arguments: str, told: str = "", interpreter:
     ).stdout
 
 
-def surface(source: Path, place: Path) -> None:
+def surface(source: Path, place: Path, *, public_only: bool) -> None:
     """What can be imported and called, and what the command line takes."""
     trees = [*documented(source), *(ast.parse(file.read_bytes()) for file in place.glob("*.py"))]
     imports = {
@@ -134,7 +136,7 @@ def surface(source: Path, place: Path) -> None:
     imports |= {("redrive.errors", node.name) for node in errors.body if isinstance(node, ast.ClassDef)}
     calls = [node.func for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Call)]
     called = {function.id for function in calls if isinstance(function, ast.Name)}
-    asked = json.dumps({"imports": sorted(imports), "called": sorted(called)})
+    asked = json.dumps({"imports": sorted(imports), "called": sorted(called), "public_only": public_only})
     told = json.loads(run(source, "surface", told=asked))
     write_library(place, told["library"])
     (place / "command_line.txt").write_text(told["command_line"], encoding="utf-8")

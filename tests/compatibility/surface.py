@@ -9,6 +9,7 @@ import ast
 import functools
 import inspect
 import json
+import re
 import sys
 import textwrap
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -21,6 +22,33 @@ from typing import Annotated, Any, Final, get_args, get_origin
 from typer import Typer
 from typer.models import ArgumentInfo
 
+try:
+    from redrive._renamed import RENAMED
+except ImportError:  # a release from before the alias table
+    RENAMED = {}
+
+RELEASED_NAMES: Final = {new: old for renames in RENAMED.values() for old, new in renames.items() if "." not in old}
+"""Descriptions call a renamed class or function by its released name, so that those of all releases are comparable."""
+INTERNAL_MODULES: Final = (
+    "redrive.api.route",
+    "redrive.cleanup.cleaner",
+    "redrive.cleanup.graph",
+    "redrive.cleanup.target",
+    "redrive.cleanup.upkeep",
+    "redrive.client.http",
+    "redrive.console.",
+    "redrive.domain.ports",
+    "redrive.domain.worker_report",
+    "redrive.ledger.base",
+    "redrive.ledger.postgres",
+    "redrive.ledger.sqlite",
+    "redrive.ledger.tx",
+    "redrive.process",
+    "redrive.worker.jobs",
+    "redrive.worker.threads",
+)
+"""Prefixes of engine and console modules. New recordings include their classes only if the manual imports them."""
+
 INNER: Final = frozenset(
     {
         "AddressPolicy.check_target",
@@ -31,14 +59,17 @@ INNER: Final = frozenset(
         "DestinationSettings.target",
         "DestinationSettings.tls",
         "DestinationSettings.to_json",
+        "Destinations.disable_automatically",
         "Destinations.disable_by_itself",
         "Destinations.disable_gone",
         "Destinations.reconcile",
+        "Destinations.record_probe",
         "Destinations.tried",
         "Redrive.configured_limits",
         "Redrive.confirms",
         "Redrive.job_handlers",
         "Redrive.ledger",
+        "Redrive.publish_system_event",
         "Redrive.rejections",
         "Redrive.tell",
         "from_row",
@@ -68,27 +99,34 @@ class Member:
     gives: frozenset[type] = frozenset()
 
 
-def library(imports: Sequence[tuple[str, str]], called: set[str], package: str = "redrive") -> str:
+def library(
+    imports: Sequence[tuple[str, str]], called: set[str], package: str = "redrive", internal: tuple[str, ...] = ()
+) -> str:
     """These (module, name) and every class that their users hand in or get back, which they import from its own module.
 
     A class is shown with its constructor if users call it: those ``called``, and what a function takes. Classes and
-    inherited members from outside ``package`` are left out.
+    inherited members from outside ``package`` are left out, and so are classes in ``internal`` modules that are not
+    among the imports.
     """
     imported = [(name, getattr(__import__(module, fromlist=[name]), name)) for module, name in imports]
     found = dict(imported)
     classes = {_label(value): value for _, value in imported if inspect.isclass(value)}
     functions = {name: _function(name, value, None) for name, value in found.items() if inspect.isfunction(value)}
-    built, before = {value for name, value in imported if name in called and inspect.isclass(value)}, -1
+    built, before = (
+        {value for name, value in imported if {name, released_names(name)} & called and inspect.isclass(value)},
+        -1,
+    )
     while before != (before := len(classes) + len(built)):
         bodies = {name: list(_members(one, one in built, package)) for name, one in classes.items()}
         for member in [*functions.values(), *(member for body in bodies.values() for member in body)]:
             built |= member.takes
             for one in member.takes | member.gives:
-                if one.__module__.startswith(package) and classes.setdefault(_label(one), one) is not one:
+                is_public = one.__module__.startswith(package) and not one.__module__.startswith(internal)
+                if is_public and classes.setdefault(_label(one), one) is not one:
                     raise ValueError(f"two classes are called {_label(one)}")
     places = {(module, name) for module, name in imports} | {(one.__module__, one.__name__) for one in classes.values()}
-    lines = [f"from {module} import {name}" for module, name in sorted(places)]
-    lines += [
+    header = "".join(f"from {module} import {name}\n" for module, name in sorted(places))
+    lines = [
         f"{name}: {type(value).__name__}"
         for name, value in sorted(found.items())
         if not inspect.isclass(value) and name not in functions
@@ -98,14 +136,20 @@ def library(imports: Sequence[tuple[str, str]], called: set[str], package: str =
         bases = ", ".join(_bases(classes[name]))
         inside = "\n".join(member.text for member in body) or "..."
         lines.append(f"class {name}{bases and f'({bases})'}:\n{textwrap.indent(inside, '    ')}")
-    return "\n".join(lines) + "\n"
+    return header + released_names("\n".join(lines)) + "\n"
+
+
+def released_names(text: str) -> str:
+    """Replace the names of renamed classes and functions with their released names."""
+    return re.sub(r"\w+", lambda word: RELEASED_NAMES.get(word[0], word[0]), text)
 
 
 def _label(one: type) -> str:
     """Return the class name, prefixed with its package if another package uses the same name."""
-    if one.__name__ in ("Finding", "Reason"):
-        return f"{one.__module__.split('.')[1]}_{one.__name__}"
-    return f"testing_{one.__name__}" if one.__module__.startswith("redrive.testing") else one.__name__
+    name = released_names(one.__name__)
+    if name in ("Finding", "Reason"):
+        return f"{one.__module__.split('.')[1]}_{name}"
+    return f"testing_{name}" if one.__module__.startswith("redrive.testing") else name
 
 
 def _bases(one: type) -> list[str]:
@@ -124,7 +168,7 @@ def _members(one: type, built: bool, package: str) -> Iterator[Member]:
     for owner in [base for base in one.__mro__ if base.__module__.startswith(package)]:
         for name, value in _declared(owner).items():
             wanted = name in SPECIAL or (name == "__init__" and built) or not name.startswith("_")
-            if wanted and name not in seen and not {name, f"{one.__name__}.{name}"} & INNER:
+            if wanted and name not in seen and not {name, f"{_label(one)}.{name}"} & INNER:
                 seen.add(name)
                 yield _member(name, value, owner)
 
@@ -209,7 +253,7 @@ def _attribute(module: str, name: str) -> Any:
 def plain(value: Any) -> str:
     """A default as an expression: the same text in every process."""
     if isinstance(value, Enum):
-        return f"{type(value).__name__}.{value.name}"
+        return f"{released_names(type(value).__name__)}.{value.name}"
     if is_dataclass(value) and not isinstance(value, type):
         shown = ", ".join(f"{one.name}={plain(getattr(value, one.name))}" for one in fields(value))
         return f"{type(value).__name__}({shown})"
@@ -266,5 +310,7 @@ if __name__ == "__main__":
     from redrive.cli.main import app as commands
 
     wanted = json.load(sys.stdin)
-    told = {"library": library(wanted["imports"], set(wanted["called"])), "command_line": command_line(commands)}
+    internal = INTERNAL_MODULES if wanted["public_only"] else ()
+    description = library(wanted["imports"], set(wanted["called"]), internal=internal)
+    told = {"library": description, "command_line": command_line(commands)}
     json.dump(told, sys.stdout)

@@ -65,11 +65,23 @@ def test_everything_that_could_be_imported_called_and_typed_is_still_there() -> 
     assert ON_PURPOSE.keys() <= found.keys(), "these are as they were: take them off the list"
 
 
+def test_new_recordings_leave_out_engine_and_console_internals() -> None:
+    imports = [("redrive", "Redrive"), ("redrive.console", "Console")]
+    everything = surface.library(imports, {"Redrive", "Console"})
+    public = surface.library(imports, {"Redrive", "Console"}, internal=surface.INTERNAL_MODULES)
+    for name in ("Node", "Target"):
+        assert f"class {name}:" in everything
+        assert f"class {name}:" not in public
+    for name in ("Redrive", "Console", "Plans", "DeliveryView"):
+        assert f"class {name}:" in public
+
+
 @pytest.mark.full
 def test_the_latest_release_keeps_its_interfaces_without_a_recording(tmp_path: Path) -> None:
     commits = record.commits()
-    record.extract(commits[max(commits, key=Version)], tmp_path / "source")
-    record.surface(tmp_path / "source", tmp_path)
+    latest = max(commits, key=Version)
+    record.extract(commits[latest], tmp_path / "source")
+    record.surface(tmp_path / "source", tmp_path, public_only=Version(latest) > record.LAST_WITH_INTERNALS)
     library = (tmp_path / "library.pyi").read_text(encoding="utf-8")
     commands = (tmp_path / "command_line.txt").read_text(encoding="utf-8")
     assert dict(differences.library(library, today(library))).keys() <= {*_WIDER_ARGUMENTS, *_WIDER_ATTRIBUTES}

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from tests.compatibility.session import RELEASED
+from tests.compatibility.surface import RELEASED_NAMES
 from tests.services import python
 from tests.services.process import free_port
 
@@ -181,8 +182,16 @@ def missed(place: str, before: Any, now: Any) -> Iterator[str]:
     elif isinstance(before, list) and isinstance(now, list) and len(before) == len(now):
         for number, (one, other) in enumerate(zip(before, now, strict=True)):
             yield from missed(f"{place}[{number}]", one, other)
-    elif before != now or type(before) is not type(now):
+    elif (before != now or type(before) is not type(now)) and not _is_renamed_class(before, now):
         yield f"{place} was {before!r}, and is {now!r}"
+
+
+def _is_renamed_class(before: Any, now: Any) -> bool:
+    """Return whether a program printed the ``__name__`` of a renamed class, alone or with an enum member."""
+    if not isinstance(now, str):
+        return False
+    name, dot, member = now.partition(".")
+    return name in RELEASED_NAMES and before == RELEASED_NAMES[name] + dot + member
 
 
 def _is_phrase(value: Any) -> bool:
