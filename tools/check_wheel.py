@@ -64,9 +64,8 @@ def missing_and_extra(names: set[str], root: Path, stubs: Iterable[str] = ()) ->
 
 
 def alias_stubs() -> set[str]:
-    """Return the wheel entries that give type checkers the old module paths."""
-    paths = (old.replace(".", "/") for old in runpy.run_path(str(ROOT / "src/redrive/_compat.py"))["MOVED"])
-    return {f"{path}/__init__.pyi" if (ROOT / "src" / path).is_dir() else f"{path}.pyi" for path in paths}
+    """Return the wheel entries that give type checkers the old module paths and names."""
+    return set(runpy.run_path(str(ROOT / "hatch_build.py"))["stubs"](ROOT / "src"))
 
 
 def released_modules() -> list[str]:
@@ -115,8 +114,10 @@ def check_locked(wheel: Path, venv: Path) -> None:
     quick_install(venv, [f"{wheel}[{','.join(PROJECT['optional-dependencies'])}]"], cwd=place)
     smoke_test(venv, "wheel")
     check_imports(venv)
-    shutil.copy(ROOT / "tests/typing/api_0_3_0.py", place)
-    run([sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "api_0_3_0.py"], place)
+    programs = ("api_0_3_0.py", "released_names.py")
+    for program in programs:
+        shutil.copy(ROOT / "tests/typing" / program, place)
+    run([sys.executable, "-m", "mypy", "--strict", "--python-executable", python, *programs], place)
     print("wheel: a program written for 0.3.0 passes mypy", flush=True)
 
 

@@ -168,3 +168,6 @@ def __getattr__(name: str) -> object:
 
 def __dir__() -> list[str]:
     return __all__
+
+
+_compat.add_aliases(globals())

@@ -12,16 +12,16 @@ import pytest
 
 import redrive
 from redrive import errors
+from redrive._renamed import RENAMED
 
 
 @pytest.mark.promise("package-names")
 def test_every_name_comes_from_its_home() -> None:
     tree = ast.parse(Path(redrive.__file__).read_text(encoding="utf-8"))
     typed = {name.name for node in ast.walk(tree) if isinstance(node, ast.ImportFrom) for name in node.names}
-    assert typed - {"annotations", "TYPE_CHECKING", "import_module", "_compat"} == set(redrive.__all__) - {
-        "__version__"
-    }
-    for name in redrive.__all__:
+    exported = set(redrive.__all__) - set(RENAMED.get("redrive", ()))
+    assert typed - {"annotations", "TYPE_CHECKING", "import_module", "_compat"} == exported - {"__version__"}
+    for name in exported:
         value = getattr(redrive, name)
         assert not inspect.isclass(value) or value.__name__ == name
     with pytest.raises(AttributeError, match="no attribute 'Rertry'"):

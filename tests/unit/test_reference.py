@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from tests.unit.test_cli_help import COMMANDS
 
+from redrive._renamed import RENAMED
 from redrive.config import limits, settings
 from redrive.domain.outcome import Category, OutcomeKind
 from redrive.errors import RedriveError
@@ -32,7 +33,7 @@ def keys(page: str, heading: str) -> set[str]:
 
 @pytest.mark.parametrize("package", ["redrive", "redrive.receiver", "redrive.testing"])
 def test_every_export_is_described(package: str) -> None:
-    for name in importlib.import_module(package).__all__:
+    for name in set(importlib.import_module(package).__all__) - set(RENAMED.get(package, ())):
         assert section("python-api.md", f"`{package}.{name}`").strip()
 
 

@@ -125,7 +125,9 @@ def declaration_of(method: Callable[..., Any]) -> Operation:
 
 def operations_of(service: type) -> Iterator[Callable[..., Any]]:
     """Yield the declared methods of a service class, in source order."""
-    return (member for member in vars(service).values() if isinstance(getattr(member, "operation", None), Operation))
+    for name, member in vars(service).items():
+        if isinstance(getattr(member, "operation", None), Operation) and member.__name__ == name:  # not an alias
+            yield member
 
 
 def request_fields(method: Callable[..., Any]) -> dict[str, inspect.Parameter]:
