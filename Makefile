@@ -1,10 +1,10 @@
 # Run `make` to list the targets.
 .DEFAULT_GOAL := help
-.PHONY: help setup demo sweep test test-full check docs lock bench bench-growth bench-recovery bench-api bench-console bench-sweep bench-mechanisms bench-tuning pictures clean
+.PHONY: help setup demo sweep test test-quick test-full coverage check docs lock bench bench-growth bench-recovery bench-api bench-console bench-sweep bench-mechanisms bench-tuning pictures clean
 PY := .venv/bin/python
 
 help: ## List the targets
-	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | while IFS="$$(printf '\t')" read -r n w; do printf '  make %-15s %s\n' "$$n" "$$w"; done
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: ## Install redrive and the development tools into .venv (PYTHON=... selects the interpreter)
 	@tools/setup
@@ -17,11 +17,17 @@ sweep: ## Demonstrate a cleanup sweep with legal holds, and write its report to 
 	@tools/setup
 	@$(PY) examples/cleanup/run.py
 
-test: ## Run the default tests
+test: ## Run the default tests, and list those that need a missing program
 	@tools/test
+
+test-quick: ## Run the core tests on SQLite, without services (about two minutes)
+	@tools/test --quick
 
 test-full: ## Run all tests, including long tests, every mutant and every installed Python
 	@tools/test --full
+
+coverage: ## Measure test coverage, and write the report to build/coverage
+	@tools/test --coverage
 
 check: ## Check lint, formatting, types, imports, promises and documentation
 	@tools/check

@@ -19,13 +19,16 @@ if TYPE_CHECKING:
 # The tests start Python hundreds of times. Where bytecode is not kept, each start compiles everything anew.
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+# Typer colours its output when this is set, even without a terminal.
+os.environ.pop("GITHUB_ACTIONS", None)
 
 
-def pytest_configure() -> None:
+def pytest_configure(config: pytest.Config) -> None:
     """Chooses the place of temporary folders. Imports Hypothesis here, after its bytecode may be kept."""
     from hypothesis import settings
     from tests.services.process import quick_place
 
+    config.pluginmanager.import_plugin("tests.services.not_run")
     os.environ.setdefault("PYTEST_DEBUG_TEMPROOT", str(quick_place()))
 
     # How long an example takes says how busy the machine is, and nothing about the code.

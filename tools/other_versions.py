@@ -15,6 +15,7 @@ import time
 from pathlib import Path
 
 from environment import ROOT, SetupFailed, clean_environ, ensure, fail, venv_python
+from not_run import BY_NAME, Missing, in_ci, write_report
 from pythons import SUPPORTED, present
 
 ALL = ["tests/unit", "tests/contract"]
@@ -25,6 +26,7 @@ TESTS = [
 # PostgreSQL is left to the main version, since what differs between versions of Python is not in SQL. So are the
 # repository's own tools, which run on no other.
 CHOSEN = ["-k", "not postgres and not pgbouncer", "--ignore=tests/unit/test_repository.py"]
+SECOND_PYTHON = BY_NAME["second Python"]
 
 
 def run(python: Path, version: str, tests: list[str], reports: Path) -> str:
@@ -52,12 +54,27 @@ def run(python: Path, version: str, tests: list[str], reports: Path) -> str:
     return f"{'passed' if code == 0 else f'FAILED (exit {code})'} in {time.monotonic() - started:.0f} s"
 
 
+def report_not_run(full: bool, reports: Path) -> None:
+    """Record the tests that a second Python would have run. In CI, fail instead."""
+    if in_ci():
+        raise SystemExit(f"other Pythons: {Missing([SECOND_PYTHON])}")
+    selection = ALL if full else ["-m", "not full", *TESTS]
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *selection, *CHOSEN]
+    listing = subprocess.check_output(command, cwd=ROOT, text=True)
+    tests = {line: SECOND_PYTHON.name for line in listing.splitlines() if "::" in line}
+    write_report(reports / "other-pythons.xml", "version-sensitive tests", tests)
+    print(f"other Pythons: none found, so {len(tests)} tests run only on this version")
+
+
 def main() -> int:
     """Exit status: 0 when every version that ran passed."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--full", action="store_true", help="every version, and all contract tests")
     parser.add_argument("--reports", type=Path, default=Path("build/tests"), help="where pytest's reports go")
     options = parser.parse_args()
+    if SECOND_PYTHON.locate() is None:
+        report_not_run(options.full, options.reports)
+        return 0
     main_version = f"{sys.version_info[0]}.{sys.version_info[1]}"
     machine = present()
     others = [version for version in SUPPORTED if version in machine and version != main_version]

@@ -7,7 +7,8 @@
 
 First the named tests must pass in the unchanged copy: a test that is red anyway notices nothing. A mutant
 is killed when a test fails or runs out of time. One that survives, or that merely breaks the import or the
-collection of its tests, makes the exit status 1. Two run at once, each in a copy of its own.
+collection of its tests, makes the exit status 1. A mutant that survives while one of its tests lacks a service is
+reported as not run. Two run at once, each in a copy of its own.
 """
 
 from __future__ import annotations
@@ -27,12 +28,15 @@ from queue import SimpleQueue
 
 from environment import clean_environ
 from known_tests import TestIndex
+from not_run import read_report, write_report
 from tree import is_generated
 
 from mutants import Mutant, load
 
 ROOT = Path(__file__).resolve().parent.parent
 AT_ONCE = 2
+REPORT = "build/mutant.xml"
+NOT_RUN = "not run: needs "
 # When each planted text was last changed, in seconds since 1970: bytecode belongs to a file's size and second, and
 # that of another mutant must not be taken for this one's.
 _seconds = itertools.count(1)
@@ -48,7 +52,7 @@ def run_tests(tree: Path, tests: list[str], timeout: float) -> tuple[int | None,
     environ = clean_environ()
     environ["PYTHONPATH"] = str(tree / "src")
     without = [f"-pno:{plugin}" for plugin in ("cacheprovider", "redrive", "schemathesis")]
-    command = [sys.executable, "-m", "pytest", "-x", "-q", *without, *tests]
+    command = [sys.executable, "-m", "pytest", "-x", "-q", *without, "--junitxml", str(tree / REPORT), *tests]
     process = subprocess.Popen(
         command,
         cwd=tree,
@@ -80,7 +84,7 @@ def check_baseline(tree: Path, mutants: list[Mutant], timeout: float) -> None:
 
 
 def verdict(tree: Path, mutant: Mutant, timeout: float) -> tuple[str, str]:
-    """killed, survived or broken; and pytest's output."""
+    """killed, survived, broken or not run; and pytest's output."""
     file = tree / mutant.file
     original, changed = file.read_text(encoding="utf-8"), file.stat().st_mtime_ns
     file.write_text(mutant.apply(original), encoding="utf-8")
@@ -91,11 +95,13 @@ def verdict(tree: Path, mutant: Mutant, timeout: float) -> tuple[str, str]:
     finally:
         file.write_text(original, encoding="utf-8")
         os.utime(file, ns=(changed, changed))
+    if code == 0 and (skipped := read_report(tree / REPORT)):
+        return NOT_RUN + skipped[0].requirement, output
     return {None: "killed (time)", 0: "SURVIVED", 1: "killed"}.get(code, "BROKEN"), output
 
 
-def run_all(tree: Path, mutants: list[Mutant], timeout: float) -> int:
-    """Run each mutant and print its verdict, in order; how many were not killed."""
+def run_all(tree: Path, mutants: list[Mutant], timeout: float) -> dict[str, str]:
+    """Run each mutant and print its verdict, in order. Return the verdicts by name."""
     trees: SimpleQueue[Path] = SimpleQueue()
     trees.put(tree)
     for number in range(1, min(AT_ONCE, len(mutants))):
@@ -108,14 +114,14 @@ def run_all(tree: Path, mutants: list[Mutant], timeout: float) -> int:
         finally:
             trees.put(mine)
 
-    bad = 0
+    verdicts = {}
     with ThreadPoolExecutor(AT_ONCE) as threads:
         for mutant, (result, output, seconds) in zip(mutants, threads.map(run, mutants), strict=True):
             print(f"{mutant.name:<44} {result:<14} {seconds:5.1f} s", flush=True)
-            if not result.startswith("killed"):
-                bad += 1
+            verdicts[mutant.name] = result
+            if not result.startswith(("killed", NOT_RUN)):
                 print("\n".join(f"    {line}" for line in output.strip().splitlines()[-12:]))
-    return bad
+    return verdicts
 
 
 def choose(mutants: list[Mutant], names: list[str], *, quick: bool) -> list[Mutant]:
@@ -127,13 +133,14 @@ def choose(mutants: list[Mutant], names: list[str], *, quick: bool) -> list[Muta
 
 
 def main() -> int:
-    """Exit status: 0 when every chosen mutant was killed."""
+    """Exit status: 0 when every mutant that could run was killed."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*")
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--list", action="store_true")
     parser.add_argument("--root", type=Path, default=ROOT)
     parser.add_argument("--timeout", type=float, default=300, help="seconds for the tests of one mutant")
+    parser.add_argument("--reports", type=Path, help="folder for the report of the mutants that could not run")
     options = parser.parse_args()
     root = options.root.resolve()
     registry, problems = load(root, TestIndex(root))
@@ -150,9 +157,13 @@ def main() -> int:
         tree = Path(scratch).resolve() / "tree"
         copy_tree(root, tree)
         check_baseline(tree, mutants, max(600.0, options.timeout))
-        bad = run_all(tree, mutants, options.timeout)
-    print(f"mutants: {len(mutants) - bad} of {len(mutants)} killed")
-    return int(bad > 0)
+        verdicts = run_all(tree, mutants, options.timeout)
+    killed = sum(result.startswith("killed") for result in verdicts.values())
+    skipped = {name: result.removeprefix(NOT_RUN) for name, result in verdicts.items() if result.startswith(NOT_RUN)}
+    if skipped and options.reports:
+        write_report(options.reports / "mutants.xml", "mutants", skipped)
+    print(f"mutants: {killed} of {len(mutants)} killed" + (f", {len(skipped)} not run" if skipped else ""))
+    return int(killed + len(skipped) < len(mutants))
 
 
 if __name__ == "__main__":

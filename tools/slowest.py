@@ -20,6 +20,7 @@ def times(folder: Path) -> list[tuple[float, str, str]]:
         (float(case.get("time", 0)), report.stem, f"{case.get('classname')}::{case.get('name')}")
         for report in folder.glob("*.xml")
         for case in ET.parse(report).iter("testcase")
+        if case.find("skipped") is None
     ]
     return sorted(found, reverse=True)
 

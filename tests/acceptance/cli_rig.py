@@ -18,6 +18,8 @@ from typing import Any
 
 import typer.testing
 from tests.services import python
+from tests.services.process_table import alive as alive
+from tests.services.process_table import children as children
 
 from redrive.cli.main import app
 
@@ -144,26 +146,6 @@ def until(condition: Callable[[], Any], timeout_s: float = 60) -> Any:
         assert time.monotonic() < end, "it never became true"
         time.sleep(0.02)
     return found
-
-
-def children(pid: int) -> list[int]:
-    """The living children of a process."""
-    found = []
-    for entry in Path("/proc").iterdir():
-        if entry.name.isdigit():
-            with contextlib.suppress(OSError, IndexError):
-                fields = (entry / "stat").read_text().rpartition(")")[2].split()
-                if int(fields[1]) == pid and fields[0] != "Z":
-                    found.append(int(entry.name))
-    return sorted(found)
-
-
-def alive(pid: int) -> bool:
-    """Whether a process exists and is not a zombie."""
-    try:
-        return (Path("/proc") / str(pid) / "stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except OSError:
-        return False
 
 
 @dataclass

@@ -22,9 +22,10 @@ _REFUSED: Final = re.compile(r"with a status of (404|409|422)\b")
 @contextmanager
 def started() -> Iterator[Browser]:
     """Launch the system's Chromium."""
+    chromium = required("Chromium")
     with sync_playwright() as playwright:
         # Containers have no user namespaces for its sandbox, and it visits nothing but the console that is served here.
-        made = playwright.chromium.launch(executable_path=required("Chromium"), args=["--no-sandbox"])
+        made = playwright.chromium.launch(executable_path=chromium, args=["--no-sandbox"])
         yield made
         made.close()
 

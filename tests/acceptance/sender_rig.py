@@ -81,7 +81,7 @@ def closed_port() -> int:
 
 
 def open_files() -> int:
-    return len(list(Path("/proc/self/fd").iterdir()))
+    return len(list(Path("/dev/fd").iterdir()))
 
 
 __all__ = [

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from tests.acceptance.cleanup_rig import AT, POLICY, SWEEP, Shop, work
 from tests.acceptance.cli_rig import environment, finished, ok, run, spawn, until
+from tests.services.needs import required
 
 
 @pytest.mark.promise("sweep-keeps-what-is-held")
@@ -104,6 +105,7 @@ with Redrive(settings["ledger"], cleanup=settings["cleanup"]) as app:
 @pytest.mark.full
 @pytest.mark.promise("sweep-one-set")
 def test_a_sweep_of_many_partitions_is_admitted_in_as_much_memory_as_one_of_few(shop: Shop) -> None:
+    required("Linux")  # the peak of getrusage would include the memory of this process
     shop.add_tenants([f"early{number:05}" for number in range(20_000)], 700)
     shop.add_tenants([f"late{number:05}" for number in range(40_000)], 200)
     done = subprocess.run(

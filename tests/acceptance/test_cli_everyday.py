@@ -15,6 +15,7 @@ from uuid import UUID
 
 import pytest
 from tests.acceptance.cli_rig import command, environment, ok, run
+from tests.services.needs import required
 from tests.wording import mentions
 
 from redrive import Event, Permanent, Redrive
@@ -215,6 +216,7 @@ def test_the_lines_that_a_refusal_asks_for_are_toml(folder: Path) -> None:
 
 @pytest.mark.full
 def test_a_full_disk_and_a_closed_output_are_no_defect(folder: Path) -> None:
+    required("Linux")  # for /dev/full
     ok("init")
     with Path("/dev/full").open("w") as full:
         done = subprocess.run(command("status"), env=environment(), stdout=full, stderr=subprocess.PIPE, check=False)

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from tests.acceptance.cli_rig import APP, call, command, environment, ok, run, write
+from tests.services.needs import required
 from tests.wording import mentions
 
 from redrive import __version__
@@ -381,7 +382,7 @@ def test_completion_knows_commands_destinations_and_handlers(folder: Path) -> No
         timeout=20,
     )
     assert "_redrive_completion" in script.stdout
-    checked = subprocess.run(["bash", "-n"], input=script.stdout, text=True, capture_output=True, timeout=20)
+    checked = subprocess.run([required("bash"), "-n"], input=script.stdout, text=True, capture_output=True, timeout=20)
     assert (checked.returncode, checked.stderr) == (0, "")
 
 

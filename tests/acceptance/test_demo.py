@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.services.process_table import command_lines
 
 # The demo is promised to take less than a minute.
 pytestmark = pytest.mark.alone
@@ -279,14 +280,5 @@ def test_the_untouched_copy_passes_the_check(kept: Path) -> None:
 @pytest.fixture(autouse=True)
 def _nothing_is_left_running(demo: Demo) -> Iterator[None]:
     yield
-    mine = str(demo.folder)
-    left = []
-    for entry in Path("/proc").iterdir():
-        if entry.name.isdigit():
-            try:
-                arguments = (entry / "cmdline").read_bytes().decode(errors="replace")
-            except OSError:
-                continue
-            if mine in arguments:
-                left.append(arguments.replace("\0", " "))
+    left = [line for line in command_lines() if str(demo.folder) in line]
     assert left == []

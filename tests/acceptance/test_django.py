@@ -15,6 +15,7 @@ import pytest
 from psycopg.conninfo import conninfo_to_dict
 from tests.acceptance.cli_rig import environment
 from tests.acceptance.pages import ROOT, examples
+from tests.services.django6 import django6_python
 
 from redrive.ledger.postgres.connect import PostgresUrl
 
@@ -60,18 +61,7 @@ class Project:
 
 @pytest.fixture(scope="module")
 def django6() -> str:
-    """An interpreter with Django 6. On Python 3.11, this is the environment of tools/other_versions.py."""
-    if sys.version_info >= (3, 12):
-        return sys.executable
-    with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(ROOT / "tools")
-        from environment import ensure, venv_python
-        from pythons import SUPPORTED, present
-    installed = present()
-    newer = [version for version in SUPPORTED if version in installed and version != "3.11"]
-    assert newer, "the tests of the django.tasks backend need Django 6: install Python 3.12 or later"
-    ensure(installed[newer[-1]], venv := ROOT / f".venv-{newer[-1]}")
-    return str(venv_python(venv))
+    return django6_python()
 
 
 @pytest.fixture

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.services.process_table import alive
 
 from redrive.testing.receiver import Receiver, read_log
 from redrive.testing.script import Plan
@@ -184,16 +185,9 @@ def test_it_stops_when_its_parent_is_killed(tmp_path: Path) -> None:
         pid = int(parent.stdout.readline())
         parent.kill()
     deadline = time.monotonic() + 10
-    while time.monotonic() < deadline and is_running(pid):
+    while time.monotonic() < deadline and alive(pid):
         time.sleep(0.01)
-    assert not is_running(pid)
-
-
-def is_running(pid: int) -> bool:
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except OSError:
-        return False
+    assert not alive(pid)
 
 
 def test_requests_that_could_be_read_in_two_ways_are_refused_and_not_recorded(tmp_path: Path) -> None:

@@ -12,6 +12,7 @@ import pytest
 from tests.acceptance import cli_rig
 from tests.acceptance.console_people import started
 from tests.acceptance.console_rig import INVALID, OWN, night
+from tests.services.needs import required
 from tests.services.nginx import EXAMPLES, Deployment, behind_nginx
 
 from redrive import Redrive
@@ -99,6 +100,7 @@ def test_the_server_uses_the_rules_of_its_profile(client: httpx2.Client, token: 
 
 @pytest.mark.parametrize(("proxy", "statuses"), [("127.0.0.2", {401}), ("127.0.0.1", {401, 429})])
 def test_only_a_trusted_proxy_can_name_the_client(site: Deployment, proxy: str, statuses: set[int]) -> None:
+    required("127.0.0.2")
     transport = httpx2.HTTPTransport(local_address=proxy)
     with httpx2.Client(base_url=site.upstream, transport=transport, headers=OWN, timeout=60) as client:
         responses = [

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 from tests.acceptance.cli_rig import command, environment, finished, ok, run, spawn
+from tests.services.needs import required
 from tests.wording import mentions
 
 from redrive import ConfigError, Context, Redrive
@@ -146,6 +147,7 @@ def test_the_page_s_examples_say_the_same(tmp_path: Path, monkeypatch: pytest.Mo
 
 @pytest.mark.promise("schedule-run-repeatable")
 def test_the_page_s_call_over_http_asks_for_one_run_however_often(tmp_path: Path) -> None:
+    required("curl")
     page = (Path(__file__).parents[2] / "docs" / "schedules.md").read_text("utf-8")
     (block,) = re.findall(r"```console\n(\$ TOKEN=.*?)```", page, re.DOTALL)
     ran: list[str] = []
@@ -157,7 +159,7 @@ def test_the_page_s_call_over_http_asks_for_one_run_however_often(tmp_path: Path
             script = re.sub(r"^\$ ", "", block, flags=re.MULTILINE).replace("http://127.0.0.1:8787", server.address)
             script = f'redrive() {{ {shlex.join(command())} "$@"; }}\n{script}\n{script}'
             env = environment(REDRIVE_LEDGER=f"sqlite:///{tmp_path}/r.db")
-            done = subprocess.run(["bash", "-ec", script], env=env, capture_output=True, text=True, check=True)
+            done = subprocess.run(["sh", "-ec", script], env=env, capture_output=True, text=True, check=True)
         finally:
             server.close()
         assert done.stdout.count('"decision":"requested"') == 2, done.stdout

@@ -32,6 +32,7 @@ from tests.acceptance.sender_rig import (
     open_files,
     request,
 )
+from tests.services.needs import required
 
 from redrive.webhooks.sender import IPAddress, SystemResolver
 
@@ -177,6 +178,7 @@ def test_a_refused_connection_is_unsent(run):
 
 @both_loops
 def test_the_next_address_is_tried_after_a_refusal(run):
+    required("127.0.0.2")
     with ScriptedServer(SERVE) as server:
         names = Names(a_example=["127.0.0.2", "::1", "127.0.0.1"])
         seen = run(one(request(endpoint(server.port, "a.example")), resolver=names))
@@ -188,6 +190,7 @@ class FullBacklog:
     """A port whose connection queue is full: a SYN gets no answer."""
 
     def __enter__(self) -> FullBacklog:
+        required("Linux")  # relies on how its kernel treats a full backlog
         self._sockets = [socket.socket()]
         self._sockets[0].bind(("127.0.0.2", 0))
         self._sockets[0].listen(0)

@@ -48,6 +48,7 @@ from tests.acceptance.sender_rig import (
     open_files,
     request,
 )
+from tests.services.needs import required
 from tests.wording import mentions
 
 SERVE = [ReadRequest(), Send(OK)]
@@ -373,7 +374,9 @@ def test_a_host_without_authorities_sends_nothing_and_blames_nobody(keys, tmp_pa
         if store == "missing":
             bundle.write_bytes(Path(keys.ca.file).read_bytes())
         else:
-            name = subprocess.check_output(["openssl", "x509", "-hash", "-noout", "-in", keys.ca.file], text=True)
+            name = subprocess.check_output(
+                [required("OpenSSL"), "x509", "-hash", "-noout", "-in", keys.ca.file], text=True
+            )
             (folder / f"{name.strip()}.0").symlink_to(keys.ca.file)
         assert isinstance(await sender.send(request(secure(server.port))), Response)
         await sender.close()

@@ -21,7 +21,6 @@ import pytest
 from psycopg import errors
 from tests.services import needs
 from tests.services import postgres as postgres_module
-from tests.services.needs import Missing
 from tests.services.pgbouncer import PgBouncer
 from tests.services.postgres import PostgresServer
 from tests.services.process import accepts, free_port
@@ -180,24 +179,6 @@ def test_nothing_is_left_of_a_server_whose_starter_was_killed() -> None:
         time.sleep(0.02)
     assert not Path(home).exists()
     assert not accepts(int(port))
-
-
-@pytest.mark.promise("services-real")
-@pytest.mark.parametrize(("need", "package"), [("PostgreSQL", "postgresql"), ("pgbouncer", "pgbouncer")])
-def test_a_missing_service_fails_and_says_what_to_install(
-    monkeypatch: pytest.MonkeyPatch, need: str, package: str
-) -> None:
-    absent = [needs.Need(each.name, lambda: None, each.debian, each.elsewhere) for each in needs.NEEDS]
-    monkeypatch.setattr(needs, "NEEDS", absent)
-    with pytest.raises(Missing, match=f"apt-get install --no-install-recommends {package}\n"):
-        needs.required(need)
-
-
-def test_who_cannot_install_is_told_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    packages = "postgresql pgbouncer nodejs npm chromium prometheus nginx redis-server rabbitmq-server"
-    with pytest.raises(Missing, match=f"apt-get install --no-install-recommends {packages}\n"):
-        needs.install(needs.NEEDS)
 
 
 def test_root_installs_after_an_update_and_starts_no_service(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

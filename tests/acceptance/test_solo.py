@@ -18,6 +18,7 @@ import pytest
 from tests.acceptance.engine_support import DEADLINE_S
 from tests.acceptance.fleet_support import execute
 from tests.services import python
+from tests.services.process_table import alive
 
 from redrive import Context, Policy, Redrive
 from redrive.app import JobSpec
@@ -411,9 +412,9 @@ def test_children_end_with_their_worker_however_it_ends(shop: Shop) -> None:
         worker.send_signal(signal.SIGKILL)
         worker.wait()
     end = time.monotonic() + DEADLINE_S
-    while _alive(child) and time.monotonic() < end:
+    while alive(child) and time.monotonic() < end:
         time.sleep(0.02)
-    assert not _alive(child)
+    assert not alive(child)
 
 
 @pytest.mark.promise("children-end-with-their-work")
@@ -434,7 +435,7 @@ def test_children_drain_while_their_worker_does(shop: Shop) -> None:
             time.sleep(0.02)
         assert shop.calls()[1][1] == worker.pid
         worker.send_signal(signal.SIGTERM)
-        while _alive(child) and time.monotonic() < end:
+        while alive(child) and time.monotonic() < end:
             time.sleep(0.02)
         assert shop.ended() == {("delivered", 2): 1, ("leased", 1): 1}, "it still has its own attempt"
         assert worker.wait(DEADLINE_S) == 0
@@ -459,14 +460,6 @@ def test_a_signal_to_every_process_drains_what_is_attempted_alone(shop: Shop) ->
             time.sleep(0.1)
         assert worker.wait(DEADLINE_S) == 0
     assert shop.ended() == {("delivered", 2): 1}
-
-
-def _alive(pid: int) -> bool:
-    try:
-        state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except OSError:
-        return False
-    return state != "Z"
 
 
 @pytest.mark.promise("solo-lane-is-wide")

@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 from tests.acceptance.engine_support import DEADLINE_S
 from tests.services.threads import no_new_threads
@@ -221,7 +222,7 @@ def test_a_child_that_has_ended_is_no_zombie(rig: Rig) -> None:
     children = rig()
     assert children.wanted()
     pid = children._children[0].process.pid
-    until(lambda: not Path(f"/proc/{pid}").exists())
+    until(lambda: not psutil.pid_exists(pid))
 
 
 @pytest.mark.promise("children-find-the-application")

@@ -1,16 +1,23 @@
-"""Programs that the tests and benchmarks need, such as PostgreSQL, brokers, nginx and Chromium.
+"""Everything that tests and benchmarks need besides Python, git and make, and how to get it.
 
-Standard library only and by itself, since `tools/setup --services` runs it as a script: without argument it
-says what is missing, with ``--install`` it installs that where it can. Root on a machine with apt-get can;
-elsewhere it says exactly what to install. Exit status 1 while something is missing.
+Code that uses a program or a system feature calls `required`, which raises `Missing` if it is absent. The plugin in
+``not_run.py`` reports such a test as not run, so tests need no marks. Two environment variables change this:
+
+- ``CI=true`` makes a missing requirement a failure.
+- ``TEST_WITHOUT`` hides installed requirements: a comma-separated list of names, or ``all``.
+
+`tools/setup --services` runs this file as a script, so it imports only the standard library.
 """
 
 from __future__ import annotations
 
 import argparse
+import importlib.util
 import os
 import re
+import runpy
 import shutil
+import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -18,24 +25,67 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+ROOT = Path(__file__).resolve().parents[2]
 OLDEST_POSTGRES = 13
 SBIN = ("/usr/sbin", "/sbin", "/usr/local/sbin")
 DROP_IN = Path("/etc/postgresql-common/createcluster.d/redrive-tests.conf")
 POLICY = Path("/usr/sbin/policy-rc.d")
 
 
-class Missing(Exception):
-    """Something that the tests need is not on this machine; the message says what to install."""
-
-
 @dataclass(frozen=True)
 class Need:
-    """A program: how to find it (None when absent), its Debian packages, what it is called elsewhere."""
+    """A program or system feature. ``find`` returns its path, or None if it is absent."""
 
     name: str
     find: Callable[[], Path | None]
     debian: tuple[str, ...]
     elsewhere: str
+
+    @property
+    def hidden(self) -> bool:
+        """Whether ``TEST_WITHOUT`` names this requirement."""
+        return bool({"all", self.name.lower()} & _hidden_names())
+
+    def locate(self) -> Path | None:
+        """Return the path, or None if the requirement is absent or hidden."""
+        return None if self.hidden else self.find()
+
+    @property
+    def instructions(self) -> str:
+        """One line on how to get it."""
+        if not self.debian:
+            return self.elsewhere
+        return f"{self.elsewhere} (Debian or Ubuntu: apt-get install {' '.join(self.debian)})"
+
+
+class Missing(Exception):
+    """Requirements are absent. The message explains how to get them."""
+
+    def __init__(self, absent: list[Need]) -> None:
+        lines = [f"missing: {', '.join(need.name for need in absent)}."]
+        if packages := " ".join(_debian_packages(absent)):
+            lines.append(f"On Debian or Ubuntu, as root: apt-get install --no-install-recommends {packages}")
+        lines.append(f"{'Elsewhere, you' if packages else 'You'} need {'; '.join(need.elsewhere for need in absent)}.")
+        if hidden := [need.name for need in absent if need.hidden]:
+            lines.append(f"TEST_WITHOUT hides {', '.join(hidden)}.")
+        super().__init__("\n".join(lines))
+        self.absent = absent
+
+
+def in_ci() -> bool:
+    """Return whether a missing requirement is a failure."""
+    return os.environ.get("CI", "").lower() in ("true", "1")
+
+
+def _hidden_names() -> set[str]:
+    names = {name.strip() for name in os.environ.get("TEST_WITHOUT", "").lower().split(",")} - {""}
+    if unknown := names - {"all", *map(str.lower, BY_NAME)}:
+        raise ValueError(f"TEST_WITHOUT: unknown name {min(unknown)!r}; choose from all, {', '.join(BY_NAME)}")
+    return names
+
+
+def _debian_packages(needs: list[Need]) -> list[str]:
+    return list(dict.fromkeys(package for need in needs for package in need.debian))
 
 
 def _version_of(bindir: Path) -> tuple[int, ...]:
@@ -84,6 +134,32 @@ def rabbitmq_program() -> Path | None:
     return _program("/usr/lib/rabbitmq/bin/rabbitmq-server") or _program("rabbitmq-server")
 
 
+def _second_python() -> Path | None:
+    """Return the newest supported Python with another version than the running one."""
+    installed: dict[str, Path] = runpy.run_path(str(ROOT / "tools/pythons.py"))["present"]()
+    installed.pop(f"{sys.version_info.major}.{sys.version_info.minor}", None)
+    return next(reversed(installed.values()), None)
+
+
+def _atheris() -> Path | None:
+    spec = importlib.util.find_spec("atheris")
+    return Path(spec.origin) if spec and spec.origin else None
+
+
+def _linux() -> Path | None:
+    return Path("/proc") if sys.platform == "linux" else None
+
+
+def _second_loopback() -> Path | None:
+    """Return a placeholder path if a socket can bind 127.0.0.2."""
+    with socket.socket() as probe:
+        try:
+            probe.bind(("127.0.0.2", 0))
+        except OSError:
+            return None
+    return Path()
+
+
 NEEDS = [
     Need("PostgreSQL", postgres_bin, ("postgresql",), f"PostgreSQL {OLDEST_POSTGRES} or later with initdb on PATH"),
     Need("pgbouncer", pgbouncer_program, ("pgbouncer",), "pgbouncer on PATH"),
@@ -95,31 +171,32 @@ NEEDS = [
     Need("nginx", lambda: _program("nginx"), ("nginx",), "nginx with its SSL module on PATH"),
     Need("Redis", lambda: _program("redis-server"), ("redis-server",), "redis-server 7 or later on PATH"),
     Need("RabbitMQ", rabbitmq_program, ("rabbitmq-server",), "rabbitmq-server 3.10 or later and epmd on PATH"),
+    Need("bash", lambda: _program("bash"), ("bash",), "bash on PATH"),
+    Need("curl", lambda: _program("curl"), ("curl",), "curl on PATH"),
+    Need("OpenSSL", lambda: _program("openssl"), ("openssl",), "openssl on PATH"),
 ]
+"""The requirements that `install` can provide."""
+
+MANUAL_NEEDS = [
+    Need("second Python", _second_python, (), "another version of Python, 3.11 to 3.14, on PATH or in pyenv"),
+    Need("atheris", _atheris, (), "Linux on x86-64 with Python 3.11 to 3.13, where `make setup` installs atheris"),
+    Need("Linux", _linux, (), "Linux, for example in a container"),
+    Need("127.0.0.2", _second_loopback, (), "this loopback address (macOS: sudo ifconfig lo0 alias 127.0.0.2)"),
+]
+BY_NAME = {need.name: need for need in NEEDS + MANUAL_NEEDS}
 
 
 def missing() -> list[Need]:
-    """The needs that this machine does not meet."""
-    return [need for need in NEEDS if need.find() is None]
+    """Return the installable requirements that are absent or hidden."""
+    return [need for need in NEEDS if need.locate() is None]
 
 
-def advice(absent: list[Need]) -> str:
-    """What to install, for a person."""
-    packages = " ".join(dict.fromkeys(package for need in absent for package in need.debian))
-    return (
-        f"the tests need {', '.join(need.name for need in absent)}, not found on this machine.\n"
-        f"On Debian or Ubuntu, as root: apt-get install --no-install-recommends {packages}\n"
-        f"Elsewhere: {'; '.join(need.elsewhere for need in absent)}."
-    )
-
-
-def required(need: str) -> Path:
-    """Where the need of this name is. Raises `Missing`, never skips."""
-    entry = next(entry for entry in NEEDS if entry.name == need)
-    found = entry.find()
-    if found is None:
-        raise Missing(advice([entry]))
-    return found
+def required(name: str) -> Path:
+    """Return the path of a requirement. Raises `Missing` if it is absent or hidden."""
+    path = BY_NAME[name].locate()
+    if path is None:
+        raise Missing([BY_NAME[name]])
+    return path
 
 
 @contextmanager
@@ -151,15 +228,18 @@ def apt_get(*arguments: str) -> int:
     return subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, check=False).returncode
 
 
+def can_install() -> bool:
+    """Return whether this process is root on a system with apt-get."""
+    return os.geteuid() == 0 and shutil.which("apt-get") is not None
+
+
 def install(absent: list[Need]) -> None:
-    """Install what is missing with apt-get. Raises `Missing` where that cannot be done or did not help.
+    """Install requirements with apt-get. Raises `Missing` if any is still absent afterwards.
 
     Debian's packages create and start a PostgreSQL on port 5432, a pgbouncer on 6432 and a Prometheus on
     9090. None is wanted: while they are installed, no cluster is created and no service is started.
     """
-    if os.geteuid() != 0 or shutil.which("apt-get") is None:
-        raise Missing(advice(absent))
-    packages = list(dict.fromkeys(package for need in absent for package in need.debian))
+    packages = _debian_packages(absent)
     with ExitStack() as stack:
         stack.enter_context(_present(POLICY, "#!/bin/sh\nexit 101\n", 0o755))
         stack.enter_context(_present(DROP_IN, "create_main_cluster = false\n", 0o644))
@@ -175,25 +255,28 @@ def install(absent: list[Need]) -> None:
     if services and (systemctl := shutil.which("systemctl")):
         # Their packages ask for a start at the next boot.
         subprocess.run([systemctl, "--quiet", "disable", *services], capture_output=True, check=False)
-    still = missing()
-    if still:
-        raise Missing("apt-get did not help: " + advice(still))
+    if still_absent := [need for need in missing() if not need.hidden]:
+        raise Missing(still_absent)
 
 
 def main() -> int:
-    """As a script."""
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--install", action="store_true", help="install what is missing, where that is possible")
+    """List the missing requirements. Return 1 if apt-get failed, or if any is missing in CI."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--install", action="store_true", help="as root on Debian, install the missing programs")
     options = parser.parse_args()
-    absent = missing()
     try:
-        if absent and options.install:
-            install(absent)
-        elif absent:
-            raise Missing(advice(absent))
-    except Missing as error:
+        absent = missing()
+        installable = [need for need in absent if not need.hidden]
+        if installable and options.install and can_install():
+            install(installable)
+            absent = missing()
+        if absent and in_ci():
+            raise Missing(absent)
+    except (Missing, ValueError) as error:
         print(f"services: {error}", file=sys.stderr)
         return 1
+    if absent:
+        print(f"services: {Missing(absent)}\nTests that need them will not run.")
     return 0
 
 

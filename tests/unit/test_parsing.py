@@ -8,6 +8,7 @@ import sys
 import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
+from tests.services.needs import required
 from tests.unit.parsing import SAMPLES, TARGETS, try_one
 
 
@@ -40,6 +41,7 @@ def test_no_input_breaks_a_parser(name: str) -> None:
 @pytest.mark.promise("parsers-answer-or-say-why")
 @pytest.mark.parametrize("name", sorted(TARGETS))
 def test_a_coverage_guided_fuzzer_breaks_no_parser(name: str) -> None:
+    required("atheris")
     command = [sys.executable, "-m", "tests.unit.fuzz", name, "-max_total_time=20", "-max_len=2048"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stderr[-4000:]

@@ -15,7 +15,7 @@ from tests.wording import mentions
 
 ROOT = Path(__file__).resolve().parents[2]
 TOOLS = ROOT / "tools"
-SCRIPTS = ["tools/setup", "tools/check", "tools/test", ".ci/run"]
+SCRIPTS = ["tools/setup", "tools/check", "tools/test", "tools/test-rabbitmq4", ".ci/run"]
 
 
 def run(tool: str, *arguments: object) -> tuple[int, str]:
@@ -491,7 +491,7 @@ def test_every_dependency_is_locked_to_a_version_that_is_allowed() -> None:
 @pytest.mark.parametrize("script", SCRIPTS)
 def test_scripts_are_executable_and_parse(script: str) -> None:
     assert os.access(ROOT / script, os.X_OK)
-    subprocess.run(["bash", "-n", str(ROOT / script)], check=True)
+    subprocess.run(["sh", "-n", str(ROOT / script)], check=True)
 
 
 def test_the_makefile_offers_what_is_documented() -> None:

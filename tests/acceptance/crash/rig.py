@@ -24,7 +24,7 @@ from tests.acceptance.crash.scenario import (
     prepare,
     produce,
 )
-from tests.services import python
+from tests.services import process_table, python
 
 from redrive.domain.identity import to_text
 from redrive.ledger.integrity.verify import verify
@@ -95,8 +95,7 @@ class Process:
     @property
     def stopped(self) -> bool:
         """Whether SIGSTOP holds every thread of it."""
-        tasks = Path(f"/proc/{self.pid}/task").iterdir()
-        return all((task / "stat").read_text().rpartition(")")[2].split()[0] == "T" for task in tasks)
+        return process_table.stopped(self.pid)
 
     def until_stopped(self) -> None:
         """Wait until SIGSTOP holds it."""
