@@ -42,7 +42,7 @@ def main() -> None:
     """Print the summary of all reports."""
     skipped = [test for report in Path(sys.argv[1]).glob("*.xml") for test in read_report(report)]
     if skipped:
-        print(f"not run: {len(skipped)} tests, each listed under its first missing requirement")
+        print(f"tests not run: {len(skipped)}, each listed under its first missing requirement")
         print("\n".join(summary(skipped)))
 
 

@@ -107,6 +107,7 @@ class RabbitServer(BrokerServer):
     url_format = "amqp://guest:guest@127.0.0.1:{}/%2F"
 
     def start(self) -> None:
+        program = os.environ.get("TEST_RABBITMQ_SERVER") or required("RabbitMQ")
         settings = [f"listeners.tcp.default = 127.0.0.1:{self.port}", "log.console.level = warning"]
         if self.tls:
             settings += [f"listeners.ssl.default = 127.0.0.1:{self.tls_port}", "ssl_options.verify = verify_none"]
@@ -131,7 +132,6 @@ class RabbitServer(BrokerServer):
             "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1} +S 1:1 +sbwt none",
         }
         self._spawn(["epmd"], mapper, environment)
-        program = os.environ.get("TEST_RABBITMQ_SERVER") or required("RabbitMQ")
         self._spawn([program], self.tls_port if self.tls else self.port, environment)
 
 

@@ -424,6 +424,16 @@ def test_a_test_that_is_red_anyway_kills_nothing(tmp_path: Path) -> None:
     assert mentions(output, "not pass", "without a mutant")
 
 
+@pytest.mark.full
+def test_a_mutant_whose_test_lacks_a_service_is_reported_as_not_run(tmp_path: Path) -> None:
+    tree = small_tree(tmp_path / "tree", mutants=mutant())
+    write(tree, "tests/unit/conftest.py", "import pytest\ndef pytest_runtest_setup(): pytest.skip('needs Redis')\n")
+    code, output = run("run_mutants.py", "--root", tree, "--reports", tmp_path / "reports")
+    assert code == 0, output
+    assert "0 of 1 killed, 1 not run" in output
+    assert re.search(r"Redis: 1 .*\n.* mutants \(1\)", run("not_run.py", tmp_path / "reports")[1])
+
+
 def test_no_mutants_to_run_is_a_failure(tmp_path: Path) -> None:
     assert run("run_mutants.py", "--root", small_tree(tmp_path))[0] == 1
 
@@ -498,6 +508,7 @@ def test_the_makefile_offers_what_is_documented() -> None:
     makefile = (ROOT / "Makefile").read_text(encoding="utf-8")
     targets = set(re.findall(r"^([a-z-]+):", makefile, re.MULTILINE))
     assert {"setup", "demo", "test", "test-full", "check", "bench", "bench-growth", "clean", "help"} <= targets
+    assert set(re.findall(r"`make ([a-z-]+)", (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8"))) <= targets
 
 
 @pytest.mark.promise("wheel-works")
