@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.services.needs import required
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples"
 COMMANDS = {
@@ -27,6 +28,8 @@ def test_an_example_applications_tests_pass(name: str, passed: str) -> None:
 @pytest.mark.promise("example-applications")
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])
 def test_the_small_saas_database_is_swept(kind: str, tmp_path: Path) -> None:
+    if kind == "postgres":
+        required("PostgreSQL")  # the example starts its own server
     command = [sys.executable, "cleanup/run.py", "--only", kind, "--to", str(tmp_path)]
     done = subprocess.run(command, cwd=EXAMPLES, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
