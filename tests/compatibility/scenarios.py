@@ -20,6 +20,7 @@ from typing import Final
 
 from tests.compatibility import record, transcript
 from tests.services.brokers import AWS_ENVIRONMENT, MotoServer, RabbitServer, RedisServer
+from tests.services.django6 import django6_python
 from tests.services.postgres import PostgresServer
 
 SERVERS: Final = {"redis_url": RedisServer, "rabbitmq_url": RabbitServer, "sqs_url": MotoServer}
@@ -45,24 +46,6 @@ NEEDS: Final = {
 }
 
 
-@cache
-def django6() -> str:
-    """Return an interpreter with Django 6. On Python 3.11, this is the environment of tools/other_versions.py."""
-    if sys.version_info >= (3, 12):
-        return sys.executable
-    sys.path.insert(0, tools := str(record.ROOT / "tools"))
-    try:
-        from environment import ensure, venv_python
-        from pythons import SUPPORTED, present
-    finally:
-        sys.path.remove(tools)
-    installed = present()
-    newer = [version for version in SUPPORTED if version in installed and version != "3.11"]
-    assert newer, "the tests of the django.tasks backend need Django 6: install Python 3.12 or later"
-    ensure(installed[newer[-1]], venv := record.ROOT / f".venv-{newer[-1]}")
-    return str(venv_python(venv))
-
-
 def play(
     scenario: Path,
     dialect: str,
@@ -82,7 +65,7 @@ def play(
     }
     transcript.lay_out(scenario, folder)
     commands = [step.command for step in transcript.read(scenario / "session.txt")]
-    return transcript.play(commands, folder, source, environment, django6() if needs.django else sys.executable)
+    return transcript.play(commands, folder, source, environment, django6_python() if needs.django else sys.executable)
 
 
 def main(version: str, *names: str) -> None:
@@ -105,7 +88,7 @@ def main(version: str, *names: str) -> None:
                     print(f"{name} on {dialect}: `{step.command}` exited with {step.status}\n{step.stderr}")
             transcript.write(scenario / "session.txt", transcript.merged(*runs))
             if NEEDS[name].django:
-                library = record.run(source, "django_surface", "redrive.contrib.django", interpreter=django6())
+                library = record.run(source, "django_surface", "redrive.contrib.django", interpreter=django6_python())
                 record.write_library(scenario, library)
 
 

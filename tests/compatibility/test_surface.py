@@ -101,7 +101,7 @@ def test_the_django_interface_and_every_module_path_remain() -> None:
     ]
     assert "redrive.contrib.django.backend.calls" in modules
     before = (record.HERE / version / "django" / "library.pyi").read_text(encoding="utf-8")
-    now = record.run(SOURCE.parent, "django_surface", "redrive", *modules, interpreter=scenarios.django6())
+    now = record.run(SOURCE.parent, "django_surface", "redrive", *modules, interpreter=scenarios.django6_python())
     assert [sentence for item, sentence in differences.library(before, now)] == []
 
 
